@@ -29,7 +29,9 @@ async function open(connectionString: string): Promise<Kit.Database> {
 const db = options.database === null ? undefined : await open(options.database);
 // The rows of an earlier cluster would look like a restore.
 const name = db === undefined ? 'bench' : `bench-${Date.now()}`;
-const bench = service(name, { ...clusterOptions(options), db, strict: true });
+// The kit of 0.10.0 needs this option for the same guarantees.
+const mode = options.checkout === null ? {} : ({ strict: 'exact' } as const);
+const bench = service(name, { ...clusterOptions(options), db, ...mode });
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
   await runSteps((step, work) => run.step(step, work), isMeasured);
 });

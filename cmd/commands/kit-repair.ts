@@ -1,4 +1,4 @@
-/** `kvorum kit cancel | retry | settle | restart`, for one run or for several. */
+/** `kvorum kit cancel | retry | settle | undo | restart`, for one run or for several. */
 import { hostname, userInfo } from 'node:os';
 
 import type { Client } from '../../src/client/index.ts';
@@ -7,7 +7,7 @@ import type { Repair, RepairResult, RunName, SelectedRun } from '../../src/kit/t
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
 import type { KitCells } from '../kit/kit-cells.ts';
-import { checkFlowName, KIT_OPTIONS, withKit } from '../kit/kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, nameOption, withKit } from '../kit/kit-client.ts';
 import { option, type Option, type Options, type Values } from '../parsing/options.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { duration, flag, json, oneOf, text, type Parse } from '../parsing/parse.ts';
@@ -46,6 +46,7 @@ const OPEN_OPTIONS = {
 
 const RESTART_OPTIONS = {
   input: callOption('--input <json>', 'input of the new run, in place of the stored one', json),
+  repeat: nameOption('--repeat <step>', 'this step has taken effect, and may do so again; may be repeated'),
   ...OPEN_OPTIONS,
   failed: filterOption('--failed', 'the failed runs', flag),
   state: filterOption('--state <state>', 'the runs in this state: failed or cancelled', oneOf('failed', 'cancelled')),
@@ -94,7 +95,8 @@ export const retry: CommandDeclaration<typeof RETRY_OPTIONS> = {
   summary: 'try a failing step or undo again now',
   description:
     'End the pause of the failing steps or undos of a run, and replay a stuck run.\n' +
-    'If an invalid message holds the run, drop that message.\n' +
+    'A step that waits for an operator gets one attempt, which may repeat its effect.\n' +
+    'If an invalid message holds the run, drop that message. After an irreversible step, continue at the failed step.\n' +
     'With a topic and a key in place of FLOW and ID, try the parked event again, like `kvorum kit replay`.\n' +
     EXITS,
   args: ARGS,
@@ -115,16 +117,19 @@ export const retry: CommandDeclaration<typeof RETRY_OPTIONS> = {
 const SETTLE_OPTIONS = {
   step: callOption('--step <name>', 'name of the step, also for its undo; required', text),
   note: callOption('--note <text>', 'what you do in its place, for the record of the run; required', text),
-  result: callOption('--result <json>', 'value that the flow gets from the step; an undo has none', json),
+  result: callOption('--result <json>', 'value that the flow, or the undo, gets from the step', json),
+  withoutEffect: callOption('--without-effect', 'the step has had no effect, so it fails', flag),
   ...OPEN_OPTIONS,
 } satisfies Options;
 
 export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
   name: 'settle',
-  summary: 'declare a step or undo as done by hand',
+  summary: 'decide the outcome of a step or undo',
   description:
     'End the attempts of a step that cannot succeed, and let the run continue as if it had.\n' +
-    'If the run has failed or was cancelled, this concerns the undo of the step.\n' +
+    'With --without-effect, the step fails instead, and the flow gets its last error.\n' +
+    'If the run has failed, was cancelled or is held after an irreversible step, this concerns the undo of the step,\n' +
+    'unless --result or --without-effect decides an unknown outcome.\n' +
     'Settle first, then do the work by hand. If an attempt in progress still succeeds, this command is refused.\n' +
     EXITS,
   args: ARGS,
@@ -132,13 +137,28 @@ export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
   examples: [
     ["kvorum kit settle orders checkout 42 --step charge --note 'refunded by phone'", ''],
     [`kvorum kit settle orders checkout 43 --step ship --result '{"parcel":"4711"}' --note 'by courier'`, ''],
+    ["kvorum kit settle orders checkout 44 --step charge --without-effect --note 'the bank has no such charge'", ''],
   ],
   notes: `${NOTES}\nA selection that would settle steps as well as undos is refused.`,
   run: async ({ args, values, given }) => {
-    const { step, note, result } = values;
+    const { step, note, result, withoutEffect } = values;
     if (step === undefined || note === undefined) throw new UsageError('give --step and --note: both are required');
-    return await repair(args, values, given, { action: 'settle', step, note, result });
+    return await repair(args, values, given, { action: 'settle', step, note, result, withoutEffect });
   },
+};
+
+export const undo: CommandDeclaration<typeof OPEN_OPTIONS> = {
+  name: 'undo',
+  summary: 'release the undos after an irreversible step',
+  description:
+    'End a run that is held because it has thrown or was cancelled after an irreversible step, and execute its undos.\n' +
+    'The irreversible step keeps its effect. Before this command, `kvorum kit settle` can waive any undo.\n' +
+    EXITS,
+  args: ARGS,
+  options: OPEN_OPTIONS,
+  examples: [['kvorum kit undo orders checkout 42', 'the parcel has come back, so refund the order']],
+  notes: NOTES,
+  run: ({ args, values, given }) => repair(args, values, given, { action: 'undo' }),
 };
 
 export const restart: CommandDeclaration<typeof RESTART_OPTIONS> = {
@@ -146,22 +166,24 @@ export const restart: CommandDeclaration<typeof RESTART_OPTIONS> = {
   summary: 'start a failed or cancelled run again',
   description:
     'Start a failed or cancelled run again from its first step, under new idempotency keys.\n' +
-    'Steps that had no undo take effect a second time.\n' +
+    'The restart is refused if it would repeat a transaction, a child, an irreversible step or a step with a key\n' +
+    'that was not undone, unless --repeat names it. Other steps are simply executed again.\n' +
     EXITS,
   args: ARGS,
   options: RESTART_OPTIONS,
   examples: [
     ['kvorum kit restart orders checkout 42', ''],
+    ['kvorum kit restart orders checkout 43 --repeat mail', 'send the mail again'],
     ['kvorum kit restart orders --flow checkout --failed --since 1h', ''],
   ],
   notes: NOTES,
   run: async ({ args, values, given }) => {
-    const { input, failed, state } = values;
+    const { input, repeat, failed, state } = values;
     if (args.length === 1 && input !== undefined) throw new UsageError('--input needs FLOW and ID');
     if (args.length === 1 && failed !== true && state === undefined) {
       throw new UsageError('give FLOW and ID, --failed, or --state cancelled');
     }
-    return await repair(args, values, given, { action: 'restart', ...(input !== undefined && { input }) });
+    return await repair(args, values, given, { action: 'restart', repeat, ...(input !== undefined && { input }) });
   },
 };
 
@@ -233,10 +255,13 @@ async function repairSeveral(cells: KitCells, service: string, values: RepairVal
     );
   }
   if (values.yes !== true) {
-    const rows = runs.map(({ flow, id, state, reason }) =>
-      [flow, id, state, reason ?? '-'].map((each) => printable(each)),
+    const isRestart = what.action === 'restart';
+    const rows = runs.map(({ flow, id, state, reason, lastingSteps = [] }) =>
+      [flow, id, state, ...(isRestart ? [lastingSteps.join(', ') || '-'] : []), reason ?? '-'].map((each) =>
+        printable(each),
+      ),
     );
-    console.error(table(['FLOW', 'ID', 'STATE', 'REASON'], rows).trimEnd());
+    console.error(table(['FLOW', 'ID', 'STATE', ...(isRestart ? ['WOULD REPEAT'] : []), 'REASON'], rows).trimEnd());
     const answer = await ask(`${what.action} ${runs.length === 1 ? 'this run' : `these ${runs.length} runs`}? [y/N] `);
     if (!/^y(?:es)?$/iu.test(answer)) throw new UsageError('nothing was changed');
   }
@@ -245,7 +270,7 @@ async function repairSeveral(cells: KitCells, service: string, values: RepairVal
   const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt }) => {
     try {
       // A run that has failed since the list must keep its undo.
-      const listed = what.action === 'settle' ? { ...what, isUndo: hasFailed } : what;
+      const listed = what.action === 'settle' ? { ...what, hasFailed } : what;
       // Since the list, the run may have become stuck at another step, which is not safe to repeat.
       const seen = { startedAt, keylessStep: values.keyless };
       const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, ...seen });
@@ -279,9 +304,11 @@ async function select(
   if (action === 'restart') return await selectEndedRuns(client, service, filter);
   const runs = await selectOpenRuns(client, service, filter);
   const isPointless = (run: SelectedRun): boolean =>
-    action === 'cancel'
-      ? run.state === 'undoing'
-      : run.state === 'held' || (run.state === 'waiting' && run.reason === null);
+    action === 'undo'
+      ? run.state !== 'held'
+      : action === 'cancel'
+        ? run.state === 'undoing'
+        : run.state === 'held' || (run.state === 'waiting' && run.reason === null);
   return runs.filter((run) => state !== undefined || !isPointless(run));
 }
 
@@ -290,6 +317,7 @@ function outcomeText(what: Repair, { isApplied, isUndo }: RepairResult): string 
   if (!isApplied) return 'requested, but not done yet: `kvorum kit run` shows whether an instance has done it';
   if (what.action === 'restart') return 'restarted';
   if (what.action === 'retry') return 'tried again';
+  if (what.action === 'undo') return 'released: `kvorum kit run` shows whether its steps are undone';
   // A repeated cancel succeeds too, also after the end of the run.
   if (what.action === 'cancel') return 'cancelled: `kvorum kit run` shows whether its steps are undone';
   return `settled: the ${isUndo === true ? 'undo of' : 'step'} ${printable(what.step)} is not tried again`;

@@ -1,11 +1,11 @@
 /** `kvorum kit runs | continue | export` */
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, printList, warnIfNoInstance, withKit } from '../kit/kit-client.ts';
-import { option, type Option, type Options } from '../parsing/options.ts';
+import { checkFlowName, KIT_OPTIONS, nameOption, printList, warnIfNoInstance, withKit } from '../kit/kit-client.ts';
+import { option, type Options } from '../parsing/options.ts';
 import { showEndedRuns, showRuns, showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
-import { flag, integer, oneOf, text, texts } from '../parsing/parse.ts';
+import { flag, integer, oneOf, text } from '../parsing/parse.ts';
 import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
@@ -98,10 +98,6 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     });
   },
 };
-
-function nameOption(flags: string, description: string): Option<readonly string[]> {
-  return option({ flags, description, parse: texts, fallback: [], callOnly: true });
-}
 
 const CONTINUE_OPTIONS = {
   step: nameOption('--step <new=old>', 'the step NEW of the code is the step OLD of the run, and keeps its key'),

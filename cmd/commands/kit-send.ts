@@ -30,7 +30,7 @@ export const startFlow: CommandDeclaration<typeof START_OPTIONS> = {
   summary: 'start a run of a flow',
   description:
     'Start a run, unless a run with this id is open or has a stored result. Does not wait for its end.\n' +
-    'Exit code 3 if the service has no such flow.\n' +
+    'Exit code 3 if the service has no such flow, and 2 if the run has another input.\n' +
     'With -o json, isNew tells whether this call has started the run. maxRuns does not limit it.',
   args: ARGS,
   options: START_OPTIONS,

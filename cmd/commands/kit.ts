@@ -12,7 +12,7 @@ import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
 import { flag, text } from '../parsing/parse.ts';
 import { lookUpRun } from './kit-run.ts';
-import { cancel, restart, retry, settle } from './kit-repair.ts';
+import { cancel, restart, retry, settle, undo } from './kit-repair.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';
 import { sendToRun, startFlow } from './kit-send.ts';
 import { reset } from './kit-reset.ts';
@@ -199,9 +199,9 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
   summary: 'delete a parked event',
   description:
     'Delete the first parked event of a key, which is then never processed. The next event of the key follows.\n' +
-    'With --event instead of KEY, delete all events with this name that block their keys, for example after their\n' +
-    'handler was removed from the service. Later events with this name are skipped while no instance has a handler.\n' +
-    'Exit code 3 if there is none.',
+    'With --event instead of KEY, delete all events with this name that block their keys. Do so after you have removed\n' +
+    'their handler: all further events with this name are then skipped, until an instance has the handler again.\n' +
+    'Exit code 3 if none is parked.',
   args: [SERVICE, TOPIC, ['[KEY]', KEY[1]]],
   options: DROP_OPTIONS,
   examples: [
@@ -302,6 +302,7 @@ export const kit: CommandGroup = {
     cancel,
     retry,
     settle,
+    undo,
     restart,
     continueHeld,
     exportJournals,

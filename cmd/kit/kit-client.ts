@@ -7,7 +7,8 @@ import type { Invocation } from '../command.ts';
 import { CLIENT_OPTIONS } from '../requests/connection.ts';
 import { EXIT, exitCodeOf, type ExitCode } from '../exit.ts';
 import type { KitCells } from './kit-cells.ts';
-import type { Options } from '../parsing/options.ts';
+import { option, type Option, type Options } from '../parsing/options.ts';
+import { texts } from '../parsing/parse.ts';
 import { printAnswer } from '../output/output.ts';
 import { nullIfUnavailable } from '../requests/unreachable.ts';
 
@@ -109,4 +110,8 @@ export async function warnIfNoInstance(client: Client, service: string, waiting:
   // A service that has never started has no shard space.
   const count = await unlessForbidden(instancesOf(client, service).then((instances) => instances?.length ?? 0));
   if (count === 0) console.error(`kvorum: warning: no instance of the service is running, so ${waiting}`);
+}
+
+export function nameOption(flags: string, description: string): Option<readonly string[]> {
+  return option({ flags, description, parse: texts, fallback: [], callOnly: true });
 }

@@ -1,5 +1,5 @@
 /** Problems of the services that use `kvorum/kit`: held and stuck runs, and parked events. */
-import { HELD, ServiceKeys } from '../../src/kit/browser-tools.ts';
+import { haltOf, ServiceKeys } from '../../src/kit/browser-tools.ts';
 import { count, counted } from './format.ts';
 import { parsedRecord, SERVICES_QUERY, servicesOf, visitRecords } from './run-records.ts';
 import type { ListKeys } from './types.ts';
@@ -32,7 +32,7 @@ async function problemsOf(list: ListKeys, service: string): Promise<ServiceProbl
   if (active === 0) return problems;
   await visitRecords(list, keys.allRuns, { keysOnly: false, maxPages: MOST_PAGES }, ({ value }) => {
     const { stuck }: { readonly stuck?: unknown } = parsedRecord(value) ?? {};
-    if (typeof stuck === 'string') problems[stuck.startsWith(HELD) ? 'held' : 'stuck']++;
+    if (typeof stuck === 'string') problems[haltOf({ stuck })!.state]++;
   });
   return problems;
 }

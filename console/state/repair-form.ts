@@ -11,6 +11,10 @@ export interface RepairFields {
   readonly note: string;
   /** The result of `settle`, or the input of `restart`. Empty: none. */
   readonly json: string;
+  /** Option of `settle`. */
+  readonly withoutEffect?: boolean;
+  /** Option of `restart`. */
+  readonly repeat?: readonly string[];
 }
 
 /** A string or a number of JSON text. */
@@ -19,26 +23,30 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/gu;
 /** Returns the repairs that the run allows. A waiting run has nothing to retry or settle. */
 export function actionsOf(run: RunDescription): readonly RepairAction[] {
   const isIdle = run.state === 'waiting' && run.reason === null;
-  const actions = isIdle ? (['cancel'] as const) : (['retry', 'settle', 'restart', 'cancel'] as const);
+  const actions = isIdle ? (['cancel'] as const) : (['retry', 'settle', 'undo', 'restart', 'cancel'] as const);
   return actions.filter((action) => refusalOf(run, action) === null);
 }
 
 /** Throws ERR_INVALID_ARGUMENT for a field that is not JSON. */
-export function repairOf(action: RepairAction, { step, note, json }: RepairFields): Repair {
+export function repairOf(action: RepairAction, { step, note, json, withoutEffect, repeat }: RepairFields): Repair {
   const hasJson = json.trim() !== '';
-  if (action === 'retry') return { action };
+  if (action === 'retry' || action === 'undo') return { action };
   if (action === 'cancel') return note.trim() === '' ? { action } : { action, reason: note };
-  if (action === 'restart') return hasJson ? { action, input: parsed('input', json) } : { action };
+  if (action === 'restart')
+    return { action, ...(hasJson && { input: parsed('input', json) }), ...(repeat && { repeat }) };
+  if (withoutEffect === true) return { action, step, note, withoutEffect };
   return { action, step, note, ...(hasJson && { result: parsed('result', json) }) };
 }
 
-export function repairCommand(action: RepairAction, run: FoundRun, { step, note, json }: RepairFields): string {
+export function repairCommand(action: RepairAction, run: FoundRun, fields: RepairFields): string {
+  const { step, note, json, withoutEffect = false, repeat = [] } = fields;
   const given = (flag: string, value: string): string[] => (value.trim() === '' ? [] : [flag, value]);
   const options = {
     cancel: given('--reason', note),
     retry: [],
-    settle: ['--step', step, ...given('--result', json), '--note', note],
-    restart: given('--input', json),
+    undo: [],
+    settle: ['--step', step, ...(withoutEffect ? ['--without-effect'] : given('--result', json)), '--note', note],
+    restart: [...given('--input', json), ...repeat.flatMap((name) => ['--repeat', name])],
   };
   return kitCommand(action, [run.service, run.flow, run.id], options[action]);
 }

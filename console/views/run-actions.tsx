@@ -1,8 +1,8 @@
-/** Buttons that repair a run: cancel, retry, settle and restart. */
+/** Buttons that repair a run: cancel, retry, settle, undo and restart. */
 import { useId, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
+import { concernsUndo, repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
 import type { RepairAction, RunDescription } from '../../src/kit/browser-tools.ts';
 import { announce, minutesLeft } from '../tab/changes.ts';
 import { Name } from '../parts/basics.tsx';
@@ -14,6 +14,7 @@ import type { RepairFields } from '../state/repair-form.ts';
 const ACTIONS = {
   retry: { title: 'Retry now', done: 'is tried again', isDanger: false },
   settle: { title: 'Settle step', done: 'settled', isDanger: false },
+  undo: { title: 'Release undos', done: 'is being undone', isDanger: true },
   restart: { title: 'Restart run', done: 'restarted', isDanger: false },
   cancel: { title: 'Cancel run', done: 'cancelled', isDanger: true },
 } as const;
@@ -59,13 +60,13 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
   const name = <Name text={`${flow} ${id}`} />;
   const submit = async (): Promise<void> => {
     const given = repairOf(action, fields);
-    const repair = given.action === 'settle' ? { ...given, isUndo: run.error !== null } : given;
+    const repair = given.action === 'settle' ? { ...given, hasFailed: run.error !== null } : given;
     const settings = { author: 'console', startedAt: run.startedAt };
     const { isApplied } = await repairRun(repairClient, { service, flow, id }, repair, settings);
     announce(isApplied ? `${flow} ${id} ${done}` : `Requested: it takes effect as soon as ${service} can perform it`);
     onChange();
   };
-  const field = (key: keyof RepairFields, label: string, isRequired = false): JSX.Element => (
+  const field = (key: 'step' | 'note' | 'json', label: string, isRequired = false): JSX.Element => (
     <label class="field">
       {label}
       <input
@@ -79,6 +80,29 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
       />
     </label>
   );
+  const choice = (
+    label: string,
+    isChosen: boolean,
+    change: (isChosen: boolean) => Partial<RepairFields>,
+  ): JSX.Element => (
+    <label class="check" key={label}>
+      <input
+        type="checkbox"
+        checked={isChosen}
+        onChange={({ currentTarget: { checked } }) => setFields((before) => ({ ...before, ...change(checked) }))}
+      />
+      {label}
+    </label>
+  );
+  const { step, json, withoutEffect = false, repeat = [] } = fields;
+  const hasOutcome = run.error === null || (run.stop?.kind === 'unknownOutcome' && run.stop.of !== 'undo');
+  const isUndo = concernsUndo(run, {
+    action: 'settle',
+    step,
+    note: '',
+    withoutEffect,
+    result: json.trim() || undefined,
+  });
   const command = repairCommand(action, { service, flow, id }, fields);
   return (
     <ChangeDialog {...{ title, isDanger, command, onClose }} run={submit}>
@@ -92,22 +116,31 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
       {action === 'settle' && (
         <>
           <p>
-            {run.error === null ? 'The step' : 'The undo of the step'} counts as done, and is not tried again. {name}{' '}
-            then continues. Settle first, and then do the work by hand: an attempt that is under way may still succeed.
+            {isUndo ? 'The undo of the step' : 'The step'} counts as {withoutEffect ? 'failed' : 'done'}, and is not
+            tried again. {name} then continues. Settle first, and then do the work by hand: an attempt that is under way
+            may still succeed.
           </p>
           {field('step', 'Step', true)}
           <datalist id={listId}>
-            {steps.map((step) => (
-              <option key={step} value={step} />
+            {steps.map((each) => (
+              <option key={each} value={each} />
             ))}
           </datalist>
-          {run.error === null && field('json', 'Result as JSON (optional)')}
+          {hasOutcome &&
+            choice('The step has had no effect', withoutEffect, (isChosen) => ({ withoutEffect: isChosen }))}
+          {hasOutcome && !withoutEffect && field('json', 'Result as JSON (optional)')}
           {field('note', 'Note: what you do in its place', true)}
         </>
       )}
+      {action === 'undo' && <p>{name} ends, and its undos run, although an irreversible step keeps its effect.</p>}
       {action === 'restart' && (
         <>
           <p>{name} begins anew under new idempotency keys, so all its steps take effect again.</p>
+          {run.lastingSteps?.map((each) =>
+            choice(`Repeat ${each}, which has taken effect and was not undone`, repeat.includes(each), (isChosen) => ({
+              repeat: isChosen ? [...repeat, each] : repeat.filter((other) => other !== each),
+            })),
+          )}
           {field('json', 'New input as JSON (optional)')}
         </>
       )}

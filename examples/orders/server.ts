@@ -18,7 +18,7 @@ const requestOf = ({ headers }: FastifyRequest): string => Name.parse(headers['i
 const respond = (reply: FastifyReply, result: object): FastifyReply =>
   reply.code('refused' in result ? 409 : 200).send(result);
 
-const orders = service('orders', { cluster: KVORUM_ENDPOINTS, strict: 'exact' });
+const orders = service('orders', { cluster: KVORUM_ENDPOINTS });
 const shop = openShop(orders, Number(PAY_WITHIN_MS));
 const app = Fastify();
 

@@ -26,8 +26,6 @@ export async function startWorker(config: Config) {
         return intent.id;
       },
       {
-        // The default of 10 attempts would end after 50 s of an outage.
-        retryFor: '6h',
         undo: ({ key, result }) => result && stripe.refunds.create({ payment_intent: result }, { idempotencyKey: key }),
       },
     );

@@ -30,7 +30,7 @@ export async function startRequests(config: Config) {
           tx.start(checkout, order.id, order);
           return { id: order.id };
         },
-        { once: key },
+        { once: { key, request: order } },
       ),
 
     find: async (id: string) => await orm.query.orders.findFirst({ where: eq(orders.id, id) }),

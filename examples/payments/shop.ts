@@ -61,7 +61,7 @@ export function variable(name: string): string {
 export function openShop(config: Config) {
   const pool = sharedPool(new pg.Pool(config.database));
   const orm = drizzle(pool, { schema: { orders, ledger } });
-  const shop = service('shop', { ...config.kit, db: postgres(pool, { orm }), strict: 'exact' });
+  const shop = service('shop', { ...config.kit, db: postgres(pool, { orm }) });
   const { hostname, port, protocol } = new URL(config.stripe.url);
   const stripe = new Stripe(config.stripe.key, {
     host: hostname,

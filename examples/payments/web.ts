@@ -18,6 +18,7 @@ const app = fastify();
 app.setErrorHandler((error, _, reply) => {
   if (error instanceof z.ZodError || error instanceof Stripe.errors.StripeSignatureVerificationError) reply.code(400);
   else if (KvorumError.is(error, 'ERR_NOT_FOUND')) reply.code(404);
+  else if (KvorumError.is(error, 'ERR_IDEMPOTENCY_MISMATCH')) reply.code(422);
   else if (KvorumError.is(error, 'ERR_RUN_FINISHED') || KvorumError.is(error, 'ERR_CAS_FAILED')) reply.code(409);
   return reply.send(error);
 });

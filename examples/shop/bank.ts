@@ -75,7 +75,7 @@ export class Bank {
     const isDeclined = url === '/charges' && this.#random() < DECLINED && !this.guaranteed.has(order);
     if (isDeclined) return { status: 402, body: { message: 'card declined' } };
     if (url === '/refunds' && this.closedAccounts.has(order)) {
-      return { status: 422, body: { message: 'the account is closed' } };
+      return { status: 402, body: { message: 'the account is closed' } };
     }
     this.bookings.push({ order, amount: url === '/refunds' ? -amount : amount });
     return { status: 200, body: { amount } };

@@ -1,11 +1,12 @@
 /** Frame of a service's process: database, HTTP server, connection to the cluster, and shutdown. */
+import type { IncomingHttpHeaders } from 'node:http';
 import { flushCompileCache } from 'node:module';
 
 import { fastify } from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import { ZodError } from 'zod';
 
-import { connect, connectCells } from '../../src/client/index.ts';
+import { connect, connectCells, KvorumError } from '../../src/client/index.ts';
 import type { Cells, Client } from '../../src/client/index.ts';
 import type { Database, Service } from '../../src/kit/index.ts';
 import { openDatabase } from './databases.ts';
@@ -27,12 +28,21 @@ export interface ShopInstance {
   readonly run: (service: Service) => Promise<void>;
 }
 
+/** Returns the option `once` of `tx`, which refuses a key that comes with another request. */
+export function onceOf(headers: IncomingHttpHeaders, request: unknown): { key: string; request: unknown } | undefined {
+  const key = headers['idempotency-key'];
+  return typeof key === 'string' ? { key, request } : undefined;
+}
+
 /** `tables`: statements that create the tables of the service, unless they exist. */
 export function instance(tables: string): ShopInstance {
   const app = fastify();
-  app.setErrorHandler((error, _request, reply) =>
-    error instanceof ZodError ? reply.code(400).send({ message: error.message }) : reply.send(error),
-  );
+  app.setErrorHandler((error, _request, reply) => {
+    if (error instanceof ZodError) return reply.code(400).send({ message: error.message });
+    // The key or id belongs to another request. After status 500, the caller would keep retrying.
+    if (KvorumError.is(error, 'ERR_IDEMPOTENCY_MISMATCH')) return reply.code(422).send({ message: error.message });
+    return reply.send(error);
+  });
   const database = openDatabase(process.env['SHOP_DATABASE'] ?? 'shop.db');
   return {
     app,

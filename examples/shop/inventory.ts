@@ -1,7 +1,7 @@
 /** Inventory service: reserves items, and packs what was paid. */
 import { service } from '../../src/kit/index.ts';
 import { inventoryEvents, Order, orderEvents } from './contracts.ts';
-import { instance } from './instance.ts';
+import { instance, onceOf } from './instance.ts';
 
 const { app, db, cluster, run } = instance(`
   create table if not exists stock (
@@ -29,7 +29,7 @@ app.post('/reservations', async ({ body, headers }, reply) => {
       await tx.query('delete from reservations where "order" = $1', [order.id]);
       return false;
     },
-    { once: headers['idempotency-key'] },
+    { once: onceOf(headers, order) },
   );
   if (!isReserved) return reply.code(422).send({ message: `${order.item} is sold out` });
   return { reserved: order.quantity };

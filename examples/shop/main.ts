@@ -10,7 +10,7 @@ import { whyNoPatroni } from '../../test/etcd/patroni/patroni-member.ts';
 import { PostgresServer } from '../../test/support/processes/postgres.ts';
 import type { CheckResult } from './check.ts';
 import { orderAll, PRICES, Regulars } from './customers.ts';
-import { openOrders } from './operations.ts';
+import { openOrders, stoppedRuns } from './operations.ts';
 import { readOptions } from './options.ts';
 import type { Options } from './options.ts';
 import { servePage } from './page-server.ts';
@@ -22,6 +22,8 @@ import type { Scenario } from './scenarios.ts';
 import { Shop } from './shop.ts';
 
 const PIECES = 100_000;
+/** Longer than the longest back-off of a step. */
+const REPETITION_MS = 90_000;
 
 /** Kills random processes, evenly spread over the orders. */
 function killer(shop: Shop, { orders, kill }: Options, random: () => number): (accepted: number) => void {
@@ -78,10 +80,12 @@ function printTasks(tasks: readonly string[], problems: readonly string[]): bool
 /** Resolves with true if the check has passed. */
 async function printResult(shop: Shop, { paid, cancelled, open, problems }: CheckResult): Promise<boolean> {
   console.log(`${paid} orders paid, ${cancelled} cancelled, ${open} open`);
-  const lines = open === 0 ? problems : [...problems, ...(await openOrders(shop))];
+  const stopped = await stoppedRuns(shop, open === 0 ? REPETITION_MS : 0);
+  if (stopped.length === 0) console.log('No run is held or stuck.');
+  const lines = [...problems, ...stopped, ...(open === 0 ? [] : await openOrders(shop))];
   for (const line of lines.slice(0, 20)) console.log(`  ${line}`);
   if (lines.length > 20) console.log(`  and ${lines.length - 20} more`);
-  const isConsistent = open === 0 && problems.length === 0;
+  const isConsistent = open === 0 && lines.length === 0;
   console.log(isConsistent ? 'The books are consistent.' : 'The check has FAILED.');
   return isConsistent;
 }

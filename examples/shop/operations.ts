@@ -89,6 +89,25 @@ export async function openCheckouts(shop: Shop): Promise<readonly Checkout[]> {
   return (JSON.parse(text) as { runs: Checkout[] }).runs;
 }
 
+/**
+ * Describes the runs that are held or stuck. A step that is still being repeated shows as stuck
+ * too, so such runs get `timeoutMs` to continue.
+ */
+export async function stoppedRuns(shop: Shop, timeoutMs: number): Promise<string[]> {
+  const deadline = performance.now() + timeoutMs;
+  const stoppedOf = async (service: string): Promise<string[]> => {
+    const { runs } = JSON.parse(await kvorum(shop, 'runs', service, '--limit', '1000')) as { runs: Checkout[] };
+    return runs
+      .filter(({ state }) => state === 'held' || state === 'stuck')
+      .map(({ id, state, reason }) => `run ${id} of ${service} is ${state}: ${reason}`);
+  };
+  for (;;) {
+    const stopped = (await Promise.all(['orders', 'payments'].map(stoppedOf))).flat();
+    if (stopped.length === 0 || performance.now() > deadline) return stopped;
+    await sleep(1000);
+  }
+}
+
 /** Orders whose checkout waits for the parcel. */
 export async function waitingForParcels(shop: Shop): Promise<string[]> {
   return (await openCheckouts(shop)).filter(({ messages }) => messages.includes('packed')).map(({ id }) => id);

@@ -2,7 +2,7 @@
 import { KvorumError, NonRetryableError, service } from '../../src/kit/index.ts';
 import type { Run, Transaction } from '../../src/kit/index.ts';
 import { inventoryEvents, Order, orderEvents, Packed } from './contracts.ts';
-import { instance } from './instance.ts';
+import { instance, onceOf } from './instance.ts';
 
 const { app, db, cluster, run } = instance(`
   create table if not exists orders (
@@ -10,46 +10,49 @@ const { app, db, cluster, run } = instance(`
     state text not null, parcel text, placed_at bigint not null);
   create table if not exists sales (item text primary key, sold int not null, revenue int not null)`);
 
-const orders = service('orders', { cluster, db, strict: 'exact' });
+const orders = service('orders', { cluster, db });
 const inventory = orders.httpClient('inventory', { timeout: '5s', concurrency: 50 });
 const payments = orders.httpClient('payments', { timeout: '10s', concurrency: 50 });
 const bank = orders.httpClient('bank', { url: process.env['SHOP_BANK'], timeout: '2s' });
 
-/** The scenario `rolling-deploy` adds and reorders steps while orders are open, and goes back. */
-const isNextVersion = process.env['SHOP_VERSION'] === '2';
+/** `rolling-deploy` deploys version 2, which charges before it reserves, and goes back to 1. */
+const deployed = process.env['SHOP_VERSION'];
 /** In `renamed-step`, a step of this name calls the bank itself, under the key of the step. */
 const { SHOP_BANK_STEP: bankStep, SHOP_BANK_STEP_WAS: was } = process.env;
 /** In `faulty-deploy`, the checkout needs a field that no order has. */
 const needsAddress = process.env['SHOP_NEEDS_ADDRESS'] === '1';
 const packingTimeout = process.env['SHOP_PACKING_TIMEOUT'] ?? '2d';
 
-// The scenario `rolling-deploy` reorders steps under open runs, for which an exact run is held.
-const checkout = orders.flow('checkout', checkOut, { strict: true });
+const reserveFirst = (flow: Run<Order>, order: Order): Promise<void> => checkOut(flow, order, [reserve, charge]);
+const chargeFirst = (flow: Run<Order>, order: Order): Promise<void> => checkOut(flow, order, [charge, reserve]);
 
-async function checkOut(flow: Run<Order>, order: Order): Promise<void> {
-  await flow.step('accept', () => null, { undo: () => setState(order.id, 'cancelled') });
-  const reserve = (): Promise<unknown> =>
-    flow.step('reserve', () => inventory.post('/reservations', order), {
-      undo: () => inventory.delete(`/reservations/${order.id}`),
-    });
-  const charge = (added?: 'run'): Promise<unknown> =>
-    flow.step('charge', () => payments.post('/charges', { order: order.id, amount: order.total }), {
-      undo: () => payments.post('/refunds', { order: order.id }),
-      added,
-    });
-  if (isNextVersion) {
-    await flow.step('greet', () => `Thank you for order ${order.id}`, { added: 'skip' });
-    await charge('run'); // also for orders that have reserved already
-    await reserve();
-  } else {
-    await reserve();
-    if (bankStep === undefined) await charge();
-    else
-      await flow.step(bankStep, () => bank.post('/charges', { order: order.id, amount: order.total }), {
-        was,
-        irreversible: true,
-      });
-  }
+// Another order of steps needs a version. A rollback keeps version 2 for the runs that have it.
+const checkout =
+  deployed === '2'
+    ? orders.flow('checkout', chargeFirst, { version: 2, earlier: { 1: reserveFirst } })
+    : orders.flow('checkout', reserveFirst, { earlier: deployed === '1' ? { 2: chargeFirst } : {} });
+
+// `httpClient` sends the key of the step or undo, so Kvorum repeats each until it has a response.
+function reserve(flow: Run<Order>, order: Order): Promise<unknown> {
+  return flow.step('reserve', () => inventory.post('/reservations', order), {
+    undo: () => inventory.delete(`/reservations/${order.id}`),
+  });
+}
+
+function charge(flow: Run<Order>, order: Order): Promise<unknown> {
+  const request = { order: order.id, amount: order.total };
+  if (bankStep !== undefined)
+    return flow.step(bankStep, () => bank.post('/charges', request), { was, irreversible: true });
+  return flow.step('charge', () => payments.post('/charges', request), {
+    undo: () => payments.post('/refunds', { order: order.id }),
+  });
+}
+
+async function checkOut(flow: Run<Order>, order: Order, steps: readonly (typeof reserve)[]): Promise<void> {
+  await flow.step('accept', () => null, { undo: ({ key }) => markCancelled(order.id, key) });
+  // A new step needs no version: the runs that are past it skip it.
+  if (deployed !== undefined) await flow.step('greet', () => `Thank you for order ${order.id}`, { added: 'skip' });
+  for (const step of steps) await step(flow, order);
   if (needsAddress && !('address' in order)) throw new Error('the order has no address');
   await flow.tx('order the parcel', (tx) => tx.publish(orderEvents.charged, { order: order.id }));
 
@@ -92,7 +95,7 @@ app.post('/orders', ({ body, headers }) => {
       tx.start(checkout, order.id, order);
       return { order: order.id };
     },
-    { once: headers['idempotency-key'] },
+    { once: onceOf(headers, order) },
   );
 });
 
@@ -110,13 +113,15 @@ app.delete<{ Params: { id: string } }>('/orders/:id', async ({ params: { id } },
   } catch (error) {
     // A CancelledError, or the error of a declined card.
     if (!NonRetryableError.is(error)) throw error;
-    await setState(id, 'cancelled'); // a checkout that had not begun has undone nothing
+    await markCancelled(id); // a checkout that had not begun has undone nothing
     return { state: 'cancelled' };
   }
 });
 
-async function setState(order: string, state: string): Promise<void> {
-  await orders.tx((tx) => tx.query('update orders set state = $2 where id = $1', [order, state]));
+async function markCancelled(order: string, once?: string): Promise<void> {
+  await orders.tx(async (tx) => void (await tx.query(`update orders set state = 'cancelled' where id = $1`, [order])), {
+    once,
+  });
 }
 
 await run(orders);

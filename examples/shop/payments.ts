@@ -51,6 +51,7 @@ const refund = payments.flow('refund', async (flow, { order }: z.infer<typeof Re
   return { refunded: amount };
 });
 
+// `execute` refuses another amount for the same order, and instance.ts responds with 422.
 app.post('/charges', async ({ body }, reply) => {
   const request = Charge.parse(body);
   try {

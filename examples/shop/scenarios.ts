@@ -182,9 +182,8 @@ async function poison({ shop, regulars, random, log }: Stage): Promise<readonly 
 }
 
 /**
- * Version 2 charges before it reserves. If version 1 has reserved and the card was declined,
- * version 2 does not reach the reservation, and so has no undo for it: the run is stuck until
- * version 1 is back.
+ * Version 2 charges before it reserves, and both versions get a new step. An instance that lacks the
+ * version or the step holds a run, until an instance with the new code takes over.
  */
 async function rollingDeploy({ shop, regulars, log }: Stage): Promise<readonly string[]> {
   await regulars.orderDuring(async () => {
@@ -281,7 +280,10 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'lights-out': { about: 'all processes are killed at the same time', play: lightsOut },
   'nodes-first': { about: 'all nodes are killed, then all instances, while orders arrive', play: nodesFirst },
   poison: { about: 'one event throws, and one ends its process; all others continue', play: poison },
-  'rolling-deploy': { about: 'steps are added, removed and reordered while orders are open', play: rollingDeploy },
+  'rolling-deploy': {
+    about: 'a step and a version are deployed, and rolled back, while orders are open',
+    play: rollingDeploy,
+  },
   'small-pods': {
     about: 'each instance has a tenth of a core and uses HTTPS, also during a deploy',
     hasSmallPods: true,

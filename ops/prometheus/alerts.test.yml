@@ -484,7 +484,7 @@ tests:
           - exp_labels: { severity: warning, job: stock, topic: orders }
             exp_annotations:
               summary: stock has 3 parked events of orders
-              description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked stock`.'
+              description: 'Their handler fails or is missing, and later events of the same keys wait: `kvorum kit parked stock`.'
       - { eval_time: 5m, alertname: KvorumEventsWait, exp_alerts: [] }
       - eval_time: 10m
         alertname: KvorumEventsWait
@@ -572,22 +572,12 @@ tests:
                 When it is full, no subscriber gets new events. Start billing, or if it no longer subscribes:
                 `kvorum kit unsubscribe orders billing`.
 
-  - name: a deploy skips events, and two databases lose commits
+  - name: two databases lose commits
     interval: 1m
     input_series:
-      - { series: 'kvorum_kit_events_total{job="books", topic="orders", result="skipped"}', values: '0x69 4x70' }
-      - { series: 'kvorum_kit_events_total{job="mail", topic="orders", result="ignored"}', values: '0+5x140' }
       - { series: 'kvorum_kit_lost_commits_total{job="shop", result="unrepaired"}', values: '0x69 2x70' }
       - { series: 'kvorum_kit_lost_commits_total{job="books", result="repaired"}', values: '_x70 3x70' }
     alert_rule_test:
-      - { eval_time: 65m, alertname: KvorumEventsSkipped, exp_alerts: [] }
-      - eval_time: 72m
-        alertname: KvorumEventsSkipped
-        exp_alerts:
-          - exp_labels: { severity: warning, job: books, topic: orders }
-            exp_annotations:
-              summary: books skips events of orders whose handler was removed
-              description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop books orders --event NAME`.
       - { eval_time: 65m, alertname: KvorumCommitsLost, exp_alerts: [] }
       - eval_time: 72m
         alertname: KvorumCommitsLost

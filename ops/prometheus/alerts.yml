@@ -293,14 +293,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has {{ $value }} parked events of {{ $labels.topic }}'
-          description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked {{ $labels.job }}`.'
-
-      - alert: KvorumEventsSkipped
-        expr: sum by (job, topic) (increase(kvorum_kit_events_total{result="skipped"}[15m])) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.job }} skips events of {{ $labels.topic }} whose handler was removed'
-          description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop {{ $labels.job }} {{ $labels.topic }} --event NAME`.
+          description: 'Their handler fails or is missing, and later events of the same keys wait: `kvorum kit parked {{ $labels.job }}`.'
 
       - alert: KvorumCommitsLost
         # The second part finds an instance that has counted a loss before its first scrape.

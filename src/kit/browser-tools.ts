@@ -18,9 +18,9 @@ export type {
 export { FINAL_STATES, isFinal, listRuns, OPEN_STATES, sleepName } from './flow/record/run-list.ts';
 export type { RunInfo, RunList } from './flow/record/run-list.ts';
 export type { SpanReader } from './flow/record/run-scan.ts';
-export { HELD } from './flow/records.ts';
+export { haltOf } from './flow/stop/stored-stop.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
 export type { RepairClient, RepairCommit } from './flow/repair/repair-calls.ts';
 export type { Repair, RepairAction } from './flow/repair/repair-request.ts';
-export { refusalOf, unsettledSteps } from './flow/repair/repair-rules.ts';
+export { concernsUndo, refusalOf, unsettledSteps } from './flow/repair/repair-rules.ts';
 export { ServiceKeys, shardOf, SHARDS } from './keys.ts';

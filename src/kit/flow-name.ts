@@ -2,7 +2,10 @@
 import { KvorumError } from '../errors.ts';
 import { checkPart } from './keys.ts';
 
-const declarations = new WeakMap<object, { readonly service: string; readonly version: number }>();
+const declarations = new WeakMap<
+  object,
+  { readonly service: string | undefined; readonly version: number | undefined }
+>();
 
 /** Returns a flow that only its service can run. */
 export function declaredFlow(name: string, service: string, version: number): { readonly name: string } {
@@ -14,6 +17,13 @@ export function declaredFlow(name: string, service: string, version: number): { 
 /** Returns the option `version` of a flow. Undefined if the program has passed only a name. */
 export function versionOfFlow(flow: object): number | undefined {
   return declarations.get(flow)?.version;
+}
+
+/** Returns a flow whose runs ask for this version, or for none. */
+export function withVersion<Flow extends { readonly name: string }>(flow: Flow, version: number | undefined): Flow {
+  const copy = { ...flow };
+  declarations.set(copy, { service: declarations.get(flow)?.service, version });
+  return copy;
 }
 
 /**

@@ -30,6 +30,13 @@ export type {
   UndoDescription,
   UnreadMessages,
 } from './flow/record/run-description.ts';
+export type {
+  LostWrite,
+  LostWritesStop,
+  PointOfNoReturnStop,
+  RunStop,
+  UnknownOutcomeStop,
+} from './flow/stop/run-stop.ts';
 export { NonRetryableError } from './calls/non-retryable-error.ts';
 export { oneAtATime } from './flow/one-at-a-time.ts';
 export type { OneAtATime } from './flow/one-at-a-time.ts';

@@ -32,12 +32,16 @@ export function checkOptions<Options extends object>(
 
 /**
  * Returns the key of the option `once`, which is a string or `{ key }`. Undefined without the
- * option. Throws ERR_INVALID_ARGUMENT.
+ * option. `names`: the fields that the object may have. Throws ERR_INVALID_ARGUMENT.
  */
-export function keyOfOnce(caller: string, once: unknown): string | undefined {
+export function keyOfOnce(
+  caller: string,
+  once: unknown,
+  names: { readonly key: true } = { key: true },
+): string | undefined {
   if (once === undefined) return undefined;
   const isObject = typeof once === 'object' && once !== null && !Array.isArray(once);
-  if (isObject) checkOptions<{ key?: unknown }>(caller, once, { key: true }, 'once');
+  if (isObject) checkOptions<{ key?: unknown }>(caller, once, names, 'once');
   const key = isObject ? (once as { key?: unknown }).key : once;
   if (typeof key === 'string' && key !== '') return key;
   const problem = Array.isArray(key) ? 'a list: the request has the header more than once' : JSON.stringify(once);

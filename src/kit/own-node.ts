@@ -10,37 +10,31 @@ import type { ServiceOptions } from './service-options.ts';
 /** Variables that name the cluster of a service without the option `cluster`. The first wins. */
 const VARIABLES = ['KVORUM_ENDPOINTS', 'KVORUM_CELLS'];
 
+/** Value of the option `cluster` for a node in the process of the service. */
+export const OWN_CLUSTER = 'own';
+
 /**
- * Returns the option `cluster`, or else the endpoints of the environment. A service that has data
- * in a cluster of its own stays there: its open runs would never end otherwise.
+ * Returns the option `cluster`, or else the one cluster that a variable or the service's data
+ * directory names. Undefined if neither or both exist: see `unknownCluster`.
  */
 export function clusterOf(service: string, { cluster }: ServiceOptions): ServiceOptions['cluster'] {
   if (cluster !== undefined) return cluster;
   const variable = clusterVariable();
-  if (variable === undefined || existsSync(resolve(dataDirOf(service)))) return undefined;
-  return readVariable(process.env, variable);
+  const hasData = existsSync(resolve(dataDirOf(service)));
+  if (variable === undefined) return hasData ? OWN_CLUSTER : undefined;
+  return hasData ? undefined : readVariable(process.env, variable);
 }
 
-/** Warns unless the service is probably meant to be alone: others would do its work again. */
-export function warnOfOwnCluster(service: string, options: ServiceOptions): void {
+/** Error of a service for which `clusterOf` has found no cluster. A guess could repeat its runs. */
+export function unknownCluster(service: string): KvorumError {
   const variable = clusterVariable();
-  if (variable === undefined && !('cluster' in options) && process.env['NODE_ENV'] !== 'production') return;
   const message =
     variable === undefined
-      ? `service ${service} has no endpoints in its option \`cluster\`, so it starts a cluster of its own, and shares ` +
-        'no work with other processes. Is KVORUM_ENDPOINTS set?'
-      : `service ${service} has data in ${dataDirOf(service)}, so it keeps that cluster of its own, and ignores ` +
-        `${variable}. To change the cluster, let its runs end, stop it, and remove that directory`;
-  process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' });
-}
-
-/** Warns if a variable has chosen the cluster. The stubs of a test would finish real runs there. */
-export function warnOfInheritedCluster(service: string, { cluster }: ServiceOptions): void {
-  if (cluster !== undefined || process.env['NODE_ENV'] === 'production') return;
-  const message =
-    `service ${service} has no option \`cluster\`, so it joins the cluster of ${clusterVariable() ?? 'the environment'} ` +
-    'and shares the work there. For a test, unset that variable. Otherwise pass it as `cluster`';
-  process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_INHERITED_CLUSTER' });
+      ? `service ${service} has no cluster: set KVORUM_ENDPOINTS, or pass the endpoints as the option \`cluster\`. ` +
+        "If this is the only process of the service, for example in a test, pass cluster: 'own'"
+      : `service ${service} has a cluster of its own in ${dataDirOf(service)}, but ${variable} names another one. ` +
+        `To keep its data, pass cluster: 'own'. To change the cluster, let its runs end there, and remove that directory`;
+  return new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
 }
 
 /** Rejects with ERR_DATA_DIR_IN_USE if another instance of the service runs in this directory. */

@@ -10,6 +10,8 @@ import {
   type LostPart,
 } from '../base/stored-json.ts';
 
+const lostUses = new WeakSet<Error>();
+
 /**
  * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts
  * what the objects of libraries contain: methods are left out, and an error becomes its name,
@@ -35,7 +37,9 @@ export function withPlaceholders(what: string, parsed: unknown, lost: readonly L
     const name = names.pop()!;
     const holder = names.reduce<object>((outer, each) => Reflect.get(outer, each) as object, root);
     const refuse = (): never => {
-      throw lossError(what, part);
+      const error = lossError(what, part);
+      lostUses.add(error);
+      throw error;
     };
     const get = (): unknown => {
       if (!isWritingJson()) refuse();
@@ -57,6 +61,11 @@ function placeholder(kind: string, refuse: () => never): object {
   const proxy = new Proxy({}, { get, has: refuse, ownKeys: refuse, getPrototypeOf: refuse });
   placeholders.set(proxy, kind);
   return proxy;
+}
+
+/** Whether a program has caused this error by using a lost part. */
+export function isUseOfLostPart(error: unknown): boolean {
+  return error instanceof Error && lostUses.has(error);
 }
 
 export function isPlaceholder(value: object): boolean {

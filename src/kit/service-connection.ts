@@ -11,7 +11,7 @@ import { parseCells } from '../client/cells/cell-list.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
 import { KvorumError } from '../errors.ts';
 import { CELL_COUNTS } from './cells/cell-place.ts';
-import { clusterOf, startOwnNode } from './own-node.ts';
+import { clusterOf, OWN_CLUSTER, startOwnNode, unknownCluster } from './own-node.ts';
 import type { ServiceOptions } from './service-options.ts';
 import { textClient } from './text-client.ts';
 
@@ -57,7 +57,7 @@ export class ServiceConnection {
   }
 
   get hasOwnNode(): boolean {
-    return this.#cluster === undefined;
+    return this.#cluster === OWN_CLUSTER;
   }
 
   /** Returns the client of a cell. Throws ERR_CLOSED before `open` and after `close`. */
@@ -96,6 +96,7 @@ export class ServiceConnection {
 
   async #connect(): Promise<OpenClients> {
     const cluster = this.#cluster;
+    if (cluster === undefined) throw unknownCluster(this.#service);
     if (isCells(cluster)) return borrowed(cluster.all);
     if (this.#cells !== null) {
       const cells = await connectCells(
@@ -104,7 +105,7 @@ export class ServiceConnection {
       );
       return { clients: cells.all, close: () => cells.close() };
     }
-    if (cluster !== undefined) return this.#connectCluster(cluster as string | readonly string[] | Client);
+    if (!this.hasOwnNode) return this.#connectCluster(cluster as string | readonly string[] | Client);
     const node = await startOwnNode(this.#service);
     return { clients: [node.client()], close: () => node.close() };
   }

@@ -5,7 +5,6 @@ import { warn } from '../base/warning.ts';
 import { invalidOption } from '../errors.ts';
 import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
-import type { FlowOptions } from './flow/types.ts';
 import { checkOptions, type OptionNames } from './options.ts';
 import type { AnyTopic } from './topic/catalogue.ts';
 import type { KitEnvironment, KitErrorContext } from './types.ts';
@@ -18,10 +17,13 @@ export interface ServiceOptions<Db = unknown> {
    * would apply that codec to the kit's stored runs too, and causes a warning. Default: the
    * variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
    *
-   * If neither the option nor a variable is set, the service starts a node in this process, with
-   * its data in `.kvorum/NAME`. That causes a warning in production, or if you have passed
-   * `cluster: undefined`. Once that directory exists, the service keeps using it even if you set a
-   * variable, and warns.
+   * With `'own'`, the service starts a node in this process, with its data in `.kvorum/NAME`, and
+   * ignores the variables. Use it only for tests and for a service of a single process: instances
+   * with clusters of their own would each execute the same run.
+   *
+   * If neither the option nor a variable is set, `start` rejects with ERR_CONFIG, unless that
+   * directory exists. Without the option, it also rejects if both the directory and a variable
+   * exist, because the open runs could be in either cluster.
    *
    * To use 2, 4, 8 or 16 cells, pass the result of `connectCells`, a list of endpoints for each
    * cell, or the text of KVORUM_CELLS.
@@ -63,7 +65,7 @@ export interface ServiceOptions<Db = unknown> {
    */
   readonly publishes?: readonly AnyTopic[] | undefined;
   /**
-   * Time for which published events, starts and messages stay in the database. Default '2d'. They
+   * Time for which published events, starts and messages stay in the database. Default '4d'. They
    * repair a cluster that is restored from a snapshot, so this must exceed the age of the snapshot.
    */
   readonly outboxRetention?: Duration | undefined;
@@ -89,50 +91,10 @@ export interface ServiceOptions<Db = unknown> {
    * deleting old rows, so empty both tables yourself.
    */
   readonly keepRuns?: Duration | undefined;
-  /**
-   * With `'exact'` or true, a run stops where continuing it might repeat or lose an effect. With
-   * false, the default, the run continues. Either way, `kvorum_kit_doubts_total` counts the case,
-   * and the process gets a warning, once for each flow and code. `strict` also makes `onBug:
-   * 'hold'` the default. Both `'exact'` and true act in these cases, which are listed by the code
-   * of their warning:
-   *
-   * - KVORUM_UNKNOWN_OUTCOME: a step with an undo or `irreversible` has run out of attempts, and
-   *   may have taken effect. The run is stuck. If the step does not use its key, the run waits for
-   *   an operator. Otherwise the step is repeated until it succeeds or is refused. A refusal is a
-   *   `NonRetryableError`, or an error with the `status` or `statusCode` 400, 402, 404 or 422. The
-   *   repetitions stop 23 hours after the step began, or after `retryFor` if that is longer. An
-   *   operator must then call `retry` or `settle`.
-   * - KVORUM_REPEATED_ID: `kit_runs` has a finished run of the id. The id does not run again, and
-   *   the caller gets the outcome of that run. If the caller is `run.child` of another parent than
-   *   the first time, it gets ERR_CAS_FAILED.
-   * - KVORUM_LATE_COPY: the database has not stored its copy of the run's journal within a second.
-   *   The run waits for the copy. If all connections of a PostgreSQL pool are in use, the kit opens
-   *   one more, with the same options.
-   * - KVORUM_UNNAMED_SLEEP: a sleep has a number or date, and no name. The run is held, unless it
-   *   has begun without `strict`.
-   * - KVORUM_UNREAD_MESSAGE: a restore has brought back a run that ended more than `keepRuns` ago,
-   *   and it has messages that it may not have read. `onError` gets their names.
-   *
-   * KVORUM_REPEATED_ID, KVORUM_LATE_COPY and KVORUM_UNREAD_MESSAGE occur only with a database, and
-   * with `keepRuns` above 0. Only `'exact'` also stops the run in these cases:
-   *
-   * - KVORUM_GUESSED_ORDER: a replay does not repeat the order of the journal within 10 s. The run
-   *   is held. That includes a replay that only leaves out an elapsed sleep, and a cancelled run
-   *   whose replay awaits a slow promise. An exact service still gives this warning if a cancelled
-   *   run ends before its replay has reached a step, and may therefore miss an undo that a deploy
-   *   has added.
-   * - KVORUM_OLD_KEY: a step would be repeated more than 23 hours after its start, or after a
-   *   longer `retryFor`. The run waits for an operator. With true, the run waits only if the step
-   *   has an undo or `irreversible`, and does not await another run or a message. This warning
-   *   occurs only if the step is repeated.
-   * - KVORUM_REUSED_KEY: a step gives its key to a second transaction. That call throws
-   *   ERR_IDEMPOTENCY_MISMATCH, and the run waits for an operator.
-   * - A step has an undo, `attempts: 1` and a `maxPause`, does not use its key, and has an unknown
-   *   outcome. The run waits for an operator. With true, the step is repeated.
-   */
-  readonly strict?: boolean | 'exact' | undefined;
-  /** Default of the option `onBug` of all flows. */
-  readonly onBug?: FlowOptions['onBug'];
+  /** Has no effect: every service stops a run that could repeat or lose an effect. */
+  readonly strict?: true | 'exact' | undefined;
+  /** Has no effect: a bug always holds its run. */
+  readonly onBug?: 'hold' | undefined;
   /**
    * Called with each error that no caller waits for. Default: a process warning.
    *
@@ -179,10 +141,6 @@ export interface StartOptions {
   /**
    * Version of the program, for example a commit hash. In a rolling update or a rollback, the runs
    * of a stopped instance go to the version that has started last, so most runs move only once.
-   *
-   * A new version replaces an earlier version if all instances of the earlier version started
-   * before it. If only a replaced version has a handler for an event, that event is skipped and
-   * reported.
    */
   readonly version?: string | undefined;
   /** Share of the calls and shards, relative to the other instances: 1 to 1000. Default 1. */
@@ -250,14 +208,12 @@ export const START_OPTIONS: OptionNames<StartOptions> = {
 export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options, SERVICE_OPTIONS);
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
-  const { db, onBug = 'fail', publishes, strict = false, tracer } = options;
-  if (typeof strict !== 'boolean' && strict !== 'exact')
-    throw invalidOption('strict', "must be true or false, or 'exact'");
+  const { db, publishes, tracer } = options;
+  checkOneMode(options);
   for (const name of ['keepRuns', 'outboxRetention'] as const) {
     const readings = bothReadings(options[name], { unit: 'd', leastMs: 1000 });
     if (readings !== null) warn(`the option ${name} of a service ${readings}`);
   }
-  if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");
   }
@@ -268,4 +224,11 @@ export function checkServiceOptions(options: ServiceOptions): void {
   if (given !== null && typeof given.createTables !== 'function') {
     throw invalidOption('db', "must come from sqlite or postgres: pass sqlite(new DatabaseSync('orders.db'))");
   }
+}
+
+/** Refuses the values of `strict` and `onBug` that ask for an unsafe behaviour. */
+export function checkOneMode({ strict = true, onBug = 'hold' }: Pick<ServiceOptions, 'strict' | 'onBug'>): void {
+  if (strict !== true && strict !== 'exact')
+    throw invalidOption('strict', 'cannot be switched off: remove it, and see the upgrade notes from 0.10.0');
+  if (onBug !== 'hold') throw invalidOption('onBug', 'cannot be changed, since a bug always holds its run: remove it');
 }

@@ -145,7 +145,6 @@ export class ServiceParts {
       service: this.#service,
       environment: this.#clock.environment,
       database: this.#options.db ?? null,
-      isStrict: (this.#options.strict ?? false) !== false,
       keys: new ServiceKeys(this.#service, isCell),
       cell: isCell ? { index, count, contextOf: (key) => this.cellOf(key).context } : undefined,
       get client() {
@@ -178,7 +177,7 @@ export class ServiceParts {
             item,
             id,
             firstSentAt,
-            async (at) => context.isStrict === true && history !== null && (await history.hasEndedBefore(item, id, at)),
+            async (at) => history !== null && (await history.hasEndedBefore(item, id, at)),
           ),
         write: (...item) => flowItemWrite(context, ...item),
       },

@@ -56,8 +56,6 @@ export interface KitContext {
   readonly environment: KitEnvironment;
   /** Null for a service without a database. */
   readonly database: Database | null;
-  /** See `ServiceOptions.strict`. */
-  readonly isStrict?: boolean;
   readonly keys: ServiceKeys;
   /** Client of the cluster. Throws ERR_CLOSED before `start` and after `close`. */
   readonly client: Client;

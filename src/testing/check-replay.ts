@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 
 import { KvorumError } from '../errors.ts';
-import type { ExportedRun, RunsExport } from '../kit/flow/records.ts';
+import type { ExportedRun, RunsExport } from '../kit/flow/run-export.ts';
 import type { DeclaredFlow } from '../kit/flow/run/run-types.ts';
 import type { SimProcessMain } from './processes/sim-process.ts';
 import { simCluster } from './sim-cluster.ts';

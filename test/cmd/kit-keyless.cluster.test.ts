@@ -16,7 +16,7 @@ test('one command continues the runs of a step with a key of its own, and no oth
   const cluster = node.client();
   onTestFinished(() => cluster.close());
   const reports: string[] = [];
-  const shop = service('shop', { cluster, strict: true, onError: (error) => void reports.push(String(error)) });
+  const shop = service('shop', { cluster, onError: (error) => void reports.push(String(error)) });
   onTestFinished(() => shop.close());
 
   let isBankDown = true;
@@ -26,9 +26,9 @@ test('one command continues the runs of a step with a key of its own, and no oth
     if (isLost) throw new Error('socket hang up');
   };
   const pay = (run: Run, step: string, isLost?: boolean): Promise<void> =>
-    run.step(step, () => callBank(run, step, isLost), { attempts: 1, undo() {} });
+    run.step(step, () => callBank(run, step, isLost), { undo() {} });
   const checkout = shop.flow('checkout', async (run) => {
-    if (run.id === 'held') await run.step('mail', ({ key }) => callBank(run, `mail ${key}`), { attempts: 1 });
+    if (run.id === 'keyed') await run.step('mail', ({ key }) => callBank(run, `mail ${key}`), { attempts: 1 });
     if (run.id === 'other step') await pay(run, 'charge fee');
     await Promise.all([pay(run, 'charge'), run.id === 'two steps' && run.sleep('1s').then(() => pay(run, 'tip'))]);
     if (run.id === 'next step') await pay(run, 'payout', true);
@@ -40,14 +40,14 @@ test('one command continues the runs of a step with a key of its own, and no oth
 
   await shop.start();
   const chosen = [...ORDERS, 'two steps', 'next step'];
-  await Promise.all([...chosen, 'held', 'other step'].map((id) => shop.startRun(checkout, id, undefined)));
+  await Promise.all([...chosen, 'keyed', 'other step'].map((id) => shop.startRun(checkout, id, undefined)));
   await shop.startRun(refund, 'other flow', undefined);
   await expect.poll(() => calls, POLL).toContain('tip two steps');
   await expect.poll(() => statesOf(chosen), POLL).toEqual(chosen.map(() => 'stuck'));
-  await expect.poll(() => statesOf(['held', 'other step']), POLL).toEqual(['held', 'stuck']);
+  await expect.poll(() => statesOf(['keyed', 'other step']), POLL).toEqual(['stuck', 'stuck']);
   await expect.poll(async () => (await shop.run(refund, 'other flow'))?.state, POLL).toBe('stuck');
   const reason = await reasonOf('next step');
-  expect(reason).toMatch(/retryFor.*kvorum kit retry --keyless$/u);
+  expect(reason).toMatch(/set retryFor.*kvorum kit retry/u);
   expect(reports).toContainEqual(expect.stringContaining(reason!));
 
   isBankDown = false;
@@ -88,6 +88,6 @@ test('one command continues the runs of a step with a key of its own, and no oth
     repairRun(cluster, listed, { action: 'retry' }, { author: 'clerk', keylessStep: 'charge' }),
   ).rejects.toThrow('it has changed meanwhile');
   expect(calls.toSorted()).toEqual([...chosen.map((id) => `charge ${id}`), 'payout next step'].toSorted());
-  expect(await statesOf(['held', 'other step'])).toEqual(['held', 'stuck']);
+  expect(await statesOf(['keyed', 'other step'])).toEqual(['stuck', 'stuck']);
   expect(await shop.run(refund, 'other flow')).toMatchObject({ state: 'stuck' });
 }, 120_000);

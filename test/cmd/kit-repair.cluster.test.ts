@@ -42,7 +42,7 @@ beforeAll(async () => {
   checkout = orders.flow('checkout', async (run, kind: string) => {
     const undo = (): unknown => (kind === 'no refund' ? Promise.reject(new Error('the account is closed')) : null);
     const charge = (): unknown => (kind === 'no charge' ? Promise.reject(new Error('the bank is down')) : 'charged');
-    await run.step('charge', charge, { undo, attempts: 100 });
+    await run.step('charge', charge, { undo, attempts: 100, undoRetryFor: '1h' });
     if (kind === 'sold out' && isSoldOut) throw new NonRetryableError('sold out');
     return kind === 'sold out' ? kind : await run.waitFor('packed');
   });
@@ -100,7 +100,10 @@ test('each repair needs write, stands in the audit log, and names its principal 
     /^settle .* principal clerk \(.*charge +phone$/mu,
   );
   expect(await kit('retry orders checkout 42')).toMatchObject({ code: 4 });
-  expect(await kit('restart orders checkout 42 --input "other"')).toMatchObject({ code: 0, stdout: 'restarted\n' });
+  expect(await kit('restart orders checkout 42 --input "other" --repeat charge')).toMatchObject({
+    code: 0,
+    stdout: 'restarted\n',
+  });
   expect(await orders.run(checkout, '42')).toMatchObject({ input: 'other', repairs: [{ action: 'restart', ...by }] });
   const actions = (await auditedKeys()).map((key) => /\/checkout\/42\/(\w+)-/u.exec(key)?.[1]);
   expect(actions).toEqual(['cancel', 'retry', 'settle', 'restart']);
@@ -115,7 +118,7 @@ test('several runs are listed, and changed only after --yes', async () => {
   expect(await kit('runs orders --state failed --versions')).toMatchObject({ code: 2 });
   const line = 'restart orders --flow checkout --failed --since 1h';
   const asked = await kit(line);
-  expect([asked.code, asked.stderr]).toEqual([2, expect.stringMatching(/checkout +a +failed +sold out\n.*--yes/su)]);
+  expect([asked.code, asked.stderr]).toEqual([2, expect.stringMatching(/checkout +a +failed +- +sold out\n.*--yes/su)]);
   const { code, stdout } = await kit(`${line} --yes -o json`);
   expect([code, JSON.parse(stdout)]).toEqual([
     0,

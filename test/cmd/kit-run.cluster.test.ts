@@ -93,8 +93,9 @@ test('kit start and kit send drive a run, and may be repeated', async () => {
   expect((await kit(...send, 'note', '--once', 'a')).stdout).toContain('no such run yet');
   expect((await kit(...start)).stdout).toBe('started\n');
   expect(JSON.parse((await kit(...start, '-o', 'json')).stdout)).toEqual({ isNew: false });
+  expect((await kit(...start.slice(0, -1), '{"card":"bad"}')).stderr).toContain('exists with another input');
   expect((await kit(...send, 'paid', '--data', '7')).stdout).toBe('sent\n');
-  expect(await orders.execute(checkout, 'by hand', { card: 'bad' })).toBe('paid');
+  expect(await orders.execute(checkout, 'by hand', { card: 'later' })).toBe('paid');
   expect((await orders.run(checkout, 'by hand'))?.steps[1]).toMatchObject({ type: 'message', result: { data: 7 } });
   expect(await kit(...send, 'paid')).toMatchObject({ code: 4 });
   expect(await kit('start', 'orders', 'chekout', '1')).toMatchObject({ code: 3 });

@@ -69,6 +69,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'cancel',
     'retry',
     'settle',
+    'undo',
     'restart',
     'continue',
     'export',

@@ -49,6 +49,11 @@ test.each(COMMITS)(
     expect(await place()).toBe(1);
     await store.transact((tx) => tx.send(order, 'order-1', 'paid', 'card'));
     expect(await store.execute(order, 'order-1', undefined)).toBe('fast quote, card');
+    // With `attempts: 1`, only an operator repeats the step.
+    await expect
+      .poll(async () => (await store.run(payment, 'keyed'))?.stop, { timeout: 30_000 })
+      .toMatchObject({ obstacle: 'atMostOnce' });
+    await store.retry(payment, 'keyed');
     expect(await store.execute(payment, 'keyed', true)).toBe(true);
     expect(await store.run(payment, 'keyless')).toMatchObject({ state: 'stuck' });
     expect(executed).toEqual(['charge keyed']);

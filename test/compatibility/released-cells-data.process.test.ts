@@ -70,7 +70,7 @@ describe.each(COMMITS)('the data of version %s', (commit) => {
       onTestFinished(async () => await returns.close());
       await returns.start();
       await returns.send(refund, 'moved', 'received', {});
-      expect(await returns.execute(refund, 'moved', 0)).toBe(42);
+      expect(await returns.execute(refund, 'moved', 42)).toBe(42);
     }, 60_000);
   }
 

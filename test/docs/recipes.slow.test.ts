@@ -34,7 +34,7 @@ async function worker(
   const code = stripTypeScriptTypes(/```ts skip\n([^]*?)```/u.exec(section)![1]!);
   const app = await cluster.startProcess(
     async (options) => {
-      const orders = service('orders', { ...options, strict: true });
+      const orders = service('orders', options);
       const names = { orders, client: options.cluster, z, NonRetryableError, oneAtATime, ...clients };
       Reflect.apply(compileFunction(code, Object.keys(names)), null, Object.values(names));
       await orders.start();

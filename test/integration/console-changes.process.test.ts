@@ -213,9 +213,10 @@ test('runs are found, retried, settled, restarted and cancelled, and parked even
 
   const { page, errors } = await open(`${url}/#/flows/orders/checkout/8`);
   const state = (name: string): Promise<void> => page.locator('dl').getByText(name, { exact: true }).waitFor();
-  const submit = async (title: string, fields: Readonly<Record<string, string>>): Promise<void> => {
+  const submit = async (title: string, fields: Readonly<Record<string, string>>, choice?: string): Promise<void> => {
     const dialog = page.getByRole('dialog', { name: title });
     await page.getByRole('button', { name: title }).click();
+    if (choice !== undefined) await dialog.getByLabel(choice).check();
     for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label).fill(text);
     await dialog.getByRole('button', { name: title }).click();
     await dialog.waitFor({ state: 'detached' });
@@ -231,7 +232,7 @@ test('runs are found, retried, settled, restarted and cancelled, and parked even
   await submit('Settle step', { Step: 'charge', Note: 'refunded by phone' });
   await state('Failed');
   await page.getByText('settle charge, by console: refunded by phone').waitFor();
-  await submit('Restart run', { 'New input': 'true' });
+  await submit('Restart run', { 'New input': 'true' }, 'Repeat charge');
   await state('Waiting');
   await submit('Cancel run', { Reason: 'customer has called' });
   await state('Cancelled');
@@ -282,4 +283,39 @@ test('a caller without the permission to change anything finds a read-only page'
   await denied.getByLabel('Access token').fill(String(token));
   await denied.keyboard.press('Enter');
   await denied.getByRole('heading', { name: 'Cluster healthy' }).waitFor();
+});
+
+test('an operator decides an unknown outcome, releases undos, and names what a restart repeats', async () => {
+  const { url } = (await Cluster.start({ nodes: 1 })).nodes[0]!;
+  const orders = service('orders', { cluster: url, onError: () => undefined });
+  const effects: string[] = [];
+  const checkout = orders.flow('checkout', async (run) => {
+    await run.step('ship', () => effects.push('ship'), { irreversible: true });
+    await run.step('charge', () => Promise.reject(new Error('hang up')), { undo: () => effects.push('refund') });
+  });
+  await orders.start();
+  onTestFinished(() => orders.close());
+  await orders.startRun(checkout, '7', undefined);
+
+  const { page, errors } = await browser.open(`${url}/#/flows/orders/checkout/7`);
+  const state = (name: string): Promise<void> => page.locator('dl').getByText(name, { exact: true }).waitFor();
+  const submit = async (title: string, choice?: string, note?: string): Promise<void> => {
+    const dialog = page.getByRole('dialog', { name: title });
+    await page.getByRole('button', { name: title }).click();
+    if (choice !== undefined) await dialog.getByLabel(choice).check();
+    if (note !== undefined) await dialog.getByLabel('Note').fill(note);
+    expect(await violations(page)).toEqual([]);
+    await dialog.getByRole('button', { name: title }).click();
+    await dialog.waitFor({ state: 'detached' });
+  };
+  await state('Stuck');
+  await page.getByRole('button', { name: 'Read-only' }).click();
+  await submit('Settle step', 'The step has had no effect', 'the bank has no such charge');
+  await state('Held');
+  expect(effects).toEqual(['ship']);
+  await submit('Release undos');
+  await state('Failed');
+  await submit('Restart run', 'Repeat ship');
+  await state('Stuck');
+  expect([effects, errors]).toEqual([['ship', 'refund', 'ship'], []]);
 });

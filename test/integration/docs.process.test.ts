@@ -69,7 +69,13 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);
   const env = { KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
-  const programs = blocks(TUTORIAL, 'ts');
+  const [first, ...later] = blocks(TUTORIAL, 'ts');
+  expect(await run(directory, first!.code, {})).toMatchObject({
+    code: 0,
+    output: expect.stringContaining('order-1: done'),
+  });
+  // Only a shared cluster can tell when the run sleeps.
+  const programs = [{ ...first!, code: first!.code.replace("'own'", 'process.env.KVORUM_ENDPOINTS') }, ...later];
   const isSleeping = async (): Promise<boolean> =>
     /^state +waiting/mu.test((await inProcess(['kit', 'run', 'orders', 'checkout', 'order-1'], env)).stdout);
   const interrupted = await run(directory, programs[0]!.code, env, () => until(isSleeping, { what: 'the run sleeps' }));

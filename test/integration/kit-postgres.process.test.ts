@@ -81,7 +81,7 @@ describe('PostgreSQL', needs('postgres'), () => {
     await open().query(`create database ${name}`);
     const pool = new pg.Pool({ connectionString: new URL(name, server.url).href, max });
     pools.push(pool);
-    await using shop = service(name, { cluster: node.client(), db: postgres(pool), strict: true });
+    await using shop = service(name, { cluster: node.client(), db: postgres(pool) });
     const allHeld = Promise.withResolvers<void>();
     let [held, payments] = [0, 0];
     const pay = shop.flow('pay', (run) => run.step('pay', () => ++payments));

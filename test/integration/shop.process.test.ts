@@ -8,6 +8,7 @@ test('the books are consistent after processes were killed', { timeout: 300_000 
   const [orders, kills] = IS_THOROUGH ? ['120', '6'] : ['60', '3'];
   const { status, output } = shop('--orders', orders, '--kill', kills, '--seed', '7');
   expect(output).toContain('The books are consistent.');
+  expect(output).toContain('No run is held or stuck.');
   expect(output).toMatch(/\n\d+ orders paid, \d+ cancelled, 0 open\n/u);
   expect(status).toBe(0);
 });

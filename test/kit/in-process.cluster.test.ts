@@ -9,7 +9,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { startNode } from '../../src/index.ts';
 import { service, topic } from '../../src/kit/index.ts';
 
-test('a service that a request starts has none of its context, and warns once of each cause', async () => {
+test('a service that a request starts has none of its context, and a second instance causes a warning', async () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-'));
   onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }));
   const warnings = vi.spyOn(process, 'emitWarning').mockReturnValue();
@@ -36,10 +36,9 @@ test('a service that a request starts has none of its context, and warns once of
     await first.publish(events.made, { id: '1' });
   });
   expect(await handled.promise).toBeUndefined();
-  expect(await first.registry.metrics()).toContain('kvorum_kit_doubts_total{flow="invoice",cause="unnamed_sleep"} 2');
   await first.close();
   await using _successor = await start();
-  expect(codes()).toEqual(['KVORUM_UNNAMED_SLEEP']);
+  expect(codes()).toEqual([]);
   await using _reloaded = await start();
-  expect(codes()).toEqual(['KVORUM_UNNAMED_SLEEP', 'KVORUM_SECOND_INSTANCE']);
+  expect(codes()).toEqual(['KVORUM_SECOND_INSTANCE']);
 }, 60_000);

@@ -59,16 +59,19 @@ test('a call refuses unknown options', async () => {
 
 test('a run refuses unknown options, and so does its caller', async () => {
   const cluster = await simCluster({ nodes: 1 });
-  const payments = simService(cluster, 'payments');
+  const payments = simService(cluster, 'payments', { onError: () => undefined });
   const charge = payments.flow('charge', async (run, options: { step?: object; waitFor?: object }) => {
     if (options.step !== undefined) await run.step('charge', work, untyped(options.step));
     await run.waitFor('paid', untyped(options.waitFor));
   });
   await cluster.run(payments.start());
-  const step = payments.execute(charge, '1', { step: { attempt: 3 } });
-  await expect(cluster.run(step)).rejects.toThrow('step has no option attempt: use attempts');
-  const wait = payments.execute(charge, '2', { waitFor: { timout: '2d' } });
-  await expect(cluster.run(wait)).rejects.toThrow('waitFor has no option timout: use timeout');
+  await cluster.run(payments.startRun(charge, '1', { step: { attempt: 3 } }));
+  await cluster.run(payments.startRun(charge, '2', { waitFor: { timout: '2d' } }));
+  await cluster.advance('5s');
+  expect(await cluster.run(Promise.all(['1', '2'].map((id) => payments.run(charge, id))))).toMatchObject([
+    { state: 'held', reason: expect.stringContaining('step has no option attempt: use attempts') },
+    { state: 'held', reason: expect.stringContaining('waitFor has no option timout: use timeout') },
+  ]);
   const execute = payments.execute(charge, '3', {}, untyped({ timeout: '5s' }));
   await expect(execute).rejects.toThrow('execute has no option timeout: known options are signal');
   await cluster.run(payments.close());

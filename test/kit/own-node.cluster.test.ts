@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
-import { service } from '../../src/kit/index.ts';
+import { service, type ServiceOptions } from '../../src/kit/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 test('a second instance without `cluster` is told to start `kvorum local` and to name the cluster', async () => {
@@ -22,33 +22,48 @@ test('a second instance without `cluster` is told to start `kvorum local` and to
   });
 });
 
-test('a service without `cluster` uses KVORUM_ENDPOINTS, unless it has data of its own', async () => {
+/** Returns whether the service had the run before. */
+async function startOrder(name: string, options: ServiceOptions = {}, producer = false): Promise<boolean> {
+  await using instance = service(name, options);
+  await instance.start({ producer });
+  const hadRun = (await instance.run({ name: 'checkout' }, '1')) !== null;
+  await instance.startRun({ name: 'checkout' }, '1');
+  return hadRun;
+}
+
+test("a service without endpoints refuses to start, unless it has cluster: 'own' or its directory", async () => {
+  const folder = testDirectory();
+  vi.spyOn(process, 'cwd').mockReturnValue(folder);
+  const refusal = { code: 'ERR_CONFIG', message: expect.stringMatching(/set KVORUM_ENDPOINTS.*cluster: 'own'/u) };
+
+  await expect(startOrder('orders')).rejects.toMatchObject(refusal);
+  await expect(startOrder('orders', { cluster: undefined })).rejects.toMatchObject(refusal);
+  await expect(startOrder('orders', {}, true)).rejects.toMatchObject(refusal);
+  expect(existsSync(join(folder, '.kvorum'))).toBe(false);
+  expect(await startOrder('orders', { cluster: 'own' })).toBe(false);
+  expect(await startOrder('orders')).toBe(true);
+});
+
+test('a service without `cluster` uses KVORUM_ENDPOINTS, and refuses to start if it also has data', async () => {
   const folder = testDirectory();
   const node = await startNode({ dataDir: join(folder, 'node'), http: { port: 0 } });
   onTestFinished(() => node.close());
-  await (await startNode({ dataDir: join(folder, '.kvorum', 'old') })).close();
   vi.spyOn(process, 'cwd').mockReturnValue(folder);
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
   vi.stubEnv('KVORUM_ENDPOINTS', node.url!);
-  const keysOf = async (name: string, producer = false): Promise<number> => {
-    const instance = service(name);
-    await instance.start({ producer });
-    await instance.startRun({ name: 'checkout' }, '1');
-    await instance.close();
+  const keysOf = async (name: string, options: ServiceOptions = {}, producer = false): Promise<number> => {
+    await startOrder(name, options, producer);
     return await node.client().count({ prefix: `kit/s/${name}/` });
   };
 
   expect(await keysOf('worker')).toBeGreaterThan(0);
-  vi.stubEnv('NODE_ENV', 'production');
-  expect(await keysOf('web', true)).toBeGreaterThan(0);
-  expect(warn.mock.calls.filter(([text]) => String(text).includes('joins'))).toEqual([
-    [expect.stringMatching(/worker .*KVORUM_ENDPOINTS/u), { type: 'KvorumWarning', code: 'KVORUM_INHERITED_CLUSTER' }],
-  ]);
-  expect(existsSync(join(folder, '.kvorum', 'worker'))).toBe(false);
-  const kind = { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' };
-  expect(warn).not.toHaveBeenCalledWith(expect.anything(), kind);
-  expect(await keysOf('old')).toBe(0);
-  expect(warn).toHaveBeenCalledWith(expect.stringMatching(/data in \.kvorum\/old.*ignores KVORUM_ENDPOINTS/u), kind);
+  expect(await keysOf('web', {}, true)).toBeGreaterThan(0);
+  expect(existsSync(join(folder, '.kvorum'))).toBe(false);
+  expect(await keysOf('old', { cluster: 'own' })).toBe(0);
+  await expect(startOrder('old')).rejects.toMatchObject({
+    code: 'ERR_CONFIG',
+    message: expect.stringContaining('in .kvorum/old, but KVORUM_ENDPOINTS names another one'),
+  });
+  expect(await startOrder('old', { cluster: 'own' })).toBe(true);
 });
 
 test('a service without `cluster` and KVORUM_ENDPOINTS uses KVORUM_CELLS', () => {

@@ -51,8 +51,8 @@ function start(
 const shardsOf = (app: SimProcess<Service>): Promise<number> =>
   app.run(async ({ registry }) => (await registry.getSingleMetric('kvorum_kit_shards')!.get()).values[0]!.value);
 
-const executeAll = (app: SimProcess<Service>): Promise<number[]> =>
-  app.run((orders) => Promise.all(IDS.map((id) => orders.execute(checkout, id, 2))));
+const executeAll = (app: SimProcess<Service>, input = 2): Promise<number[]> =>
+  app.run((orders) => Promise.all(IDS.map((id) => orders.execute(checkout, id, input))));
 
 test.each([
   ['before', 1],
@@ -125,7 +125,7 @@ test('a producer with a database accepts orders without the cluster, and may van
   for (const node of cluster.nodes) node.resume();
   const worker = await start(cluster, declareFlows, {}, { db });
   await cluster.advance('5s');
-  expect(await executeAll(worker)).toEqual(IDS.map(() => 6));
+  expect(await executeAll(worker, 3)).toEqual(IDS.map(() => 6));
   expect(await worker.run((orders) => orders.tx(() => 'second', { once: 'click' }))).toBe('first');
 });
 
@@ -172,7 +172,7 @@ test('a producer refuses flows, handlers, an address, and a cluster of its own',
   await expect(start(cluster, declareFlows, PRODUCER)).rejects.toThrow('runs no flows and handlers');
   await expect(start(cluster, null, { ...PRODUCER, address: 'web:80' })).rejects.toThrow('no option address');
   await expect(start(cluster, null, { producer: 'no' as never })).rejects.toThrow('true or false');
-  expect(() => service('orders').start(PRODUCER)).toThrow('needs the endpoints');
+  expect(() => service('orders', { cluster: 'own' }).start(PRODUCER)).toThrow('needs the endpoints');
   const web = await start(cluster, null, PRODUCER);
   await expect(web.run(declareFlows)).rejects.toThrow('runs no flows and handlers');
   await expect(web.run((orders) => orders.on(events.placed, () => 1))).rejects.toThrow('runs no flows and handlers');

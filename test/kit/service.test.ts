@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { KvorumError, service, topic } from '../../src/kit/index.ts';
-import type { Service, ServiceOptions } from '../../src/kit/index.ts';
+import type { Service } from '../../src/kit/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
 import { simService } from './sim.ts';
@@ -90,24 +90,6 @@ test('start can be called once and before runs, and a name must be given', async
   expect(() => service('')).toThrow(expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT' }));
 });
 
-test('a service whose endpoints are missing warns that it works alone', async () => {
-  cluster = await simCluster({ seed: 8 });
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-  const warnings = async (options: ServiceOptions): Promise<number> => {
-    warn.mockClear();
-    // The start fails before it needs a cluster.
-    await expect(service('orders', options).start({ healthPort: -1 })).rejects.toThrow('healthPort');
-    return warn.mock.calls.length;
-  };
-  expect(await warnings({})).toBe(0);
-  expect(await warnings({ cluster: cluster.client() })).toBe(0);
-  expect(await warnings({ cluster: undefined })).toBe(1);
-  const kind = { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' };
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining('service orders'), kind);
-  vi.stubEnv('NODE_ENV', 'production');
-  expect(await warnings({})).toBe(1);
-});
-
 test('a start during an outage of the cluster waits for its end, and close ends the wait', async () => {
   cluster = await simCluster({ seed: 9 });
   const errors: string[] = [];
@@ -151,18 +133,15 @@ test('a start goes on after an outage, whatever it was doing', async () => {
   await cluster.run(Promise.all(instances.map((instance) => instance.close())));
 });
 
-test('onBug of a service holds for each flow that has no such option', async () => {
-  cluster = await simCluster({ seed: 11, nodes: 1 });
-  const shop = simService(cluster, 'shop', { onBug: 'hold', onError: () => undefined });
-  const bug = (): never => {
-    throw new TypeError('total is not a function');
-  };
-  const flows = [shop.flow('plain', bug), shop.flow('own', bug, { onBug: 'fail' })];
-  await cluster.run(shop.start());
-  await cluster.run(Promise.all(flows.map((flow) => shop.startRun(flow, '1'))));
-  await cluster.advance(5000);
-  const runs = await cluster.run(Promise.all(flows.map((flow) => shop.run(flow, '1'))));
-  expect(runs.map((run) => run?.state)).toEqual(['held', 'failed']);
-  expect(() => service('shop', { onBug: 'wait' as never })).toThrow("onBug must be 'fail' or 'hold'");
-  await cluster.run(shop.close());
+test('no option of a service or flow switches a protection off', () => {
+  const shop = service('shop', { strict: 'exact', onBug: 'hold' });
+  for (const [unsafe, option] of [
+    [{ strict: false }, 'strict'],
+    [{ onBug: 'fail' }, 'onBug'],
+  ] as const) {
+    const refusal = expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT', details: { option } });
+    expect(() => service('shop', unsafe as never)).toThrow(refusal);
+    expect(() => shop.flow('checkout', () => null, unsafe as never)).toThrow(refusal);
+  }
+  expect(shop.flow('checkout', () => null, { strict: true, onBug: 'hold' })).toEqual({ name: 'checkout' });
 });

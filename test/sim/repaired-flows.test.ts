@@ -115,7 +115,7 @@ test(
       await world.repair(SETTLE, LIMIT_MS);
       expect((await world.reaches('failed')).repairs.map(({ action }) => action)).toEqual(['retry', 'settle']);
       world.code = ({ book }) => book('charge');
-      await world.repair({ action: 'restart' }, LIMIT_MS);
+      await world.repair({ action: 'restart', repeat: ['charge'] }, LIMIT_MS);
       expect((await world.reaches('finished')).repairs).toMatchObject([{ action: 'restart' }]);
       expect(world.bookings).toEqual(['charge', 'charge']);
     });

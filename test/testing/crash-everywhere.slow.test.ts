@@ -17,7 +17,7 @@ test('an order is charged once, wherever its process crashes', async () => {
     const db = cluster.database();
     const app = await cluster.startProcess(startOrders, { db });
     await app.run(({ place }) => place(order, 'click'));
-    await app.run(({ orders, checkout }) => orders.send(checkout, order.id, 'packed'));
+    await app.run(({ orders, checkout }) => orders.send(checkout, order.id, 'packed', undefined, { once: 'scan' }));
     expect(await app.run(({ orders, checkout }) => orders.execute(checkout, order.id, order))).toBe('paid');
     expect(bank.bookings).toEqual(['/charges 900']);
     expect(statesOf(db)).toEqual({ 42: 'paid' });

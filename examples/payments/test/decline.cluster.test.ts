@@ -1,4 +1,4 @@
-/** A strict service with a real node, and the SDK with its own HTTP client, on loopback. */
+/** A service with a real node, and the SDK with its own HTTP client, on loopback. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { Stripe } from 'stripe';
 
 import { DECLINED, Provider, SECRETS } from './provider.ts';
 
-test('a declined card reaches the catch of a strict flow, and a 503 does not', { timeout: 120_000 }, async (t) => {
+test('a declined card reaches the catch of a flow, and a 503 does not', { timeout: 120_000 }, async (t) => {
   const provider = new Provider(() => Promise.resolve());
   const mock = createServer((request, response) => {
     provider.isDown = provider.refused < 2;
@@ -34,7 +34,6 @@ test('a declined card reaches the catch of a strict flow, and a 503 does not', {
   const node = await startNode({ dataDir, listen: '127.0.0.1:0' });
   const shop = service('shop', {
     cluster: node.client(),
-    strict: 'exact',
     onError: (error) => t.diagnostic(String(error)),
   });
   t.after(async () => {
@@ -52,7 +51,8 @@ test('a declined card reaches the catch of a strict flow, and a 503 does not', {
           return (await stripe.paymentIntents.create({ ...payment, confirm: true }, { idempotencyKey: key })).id;
         },
         {
-          attempts: 1,
+          // Both attempts get a 503, and the step is repeated all the same.
+          attempts: 2,
           undo: ({ key, result }) =>
             result && stripe.refunds.create({ payment_intent: result }, { idempotencyKey: key }),
         },

@@ -46,14 +46,14 @@ export function recordText({ request }: OnceRecord, result: string | null, effec
 }
 
 /** Throws ERR_IDEMPOTENCY_MISMATCH if both calls have named their requests, and these differ. */
-export function resultOf({ key, request }: OnceRecord, stored: StoredRecord): unknown {
+export function resultOf({ key, request }: Omit<OnceRecord, 'ttlMs'>, stored: StoredRecord): unknown {
   if (request === undefined || (stored.request ?? request) === request) return stored.result;
   const message = `the record ${JSON.stringify(key)} belongs to another request: give each request a key of its own`;
   throw new KvorumError('ERR_IDEMPOTENCY_MISMATCH', message, { details: { key } });
 }
 
 /** Ignores the order of fields. Stored records have this hash, so it must never change. */
-function hashOf(request: unknown): string {
+export function hashOf(request: unknown): string {
   const sorted: unknown = JSON.parse(jsonText('once.request', request), (_, part: unknown) =>
     typeof part === 'object' && part !== null && isPlainObject(part)
       ? Object.fromEntries(Object.entries(part).toSorted(([a], [b]) => (a < b ? -1 : 1)))

@@ -2,7 +2,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
 
+import { KvorumError } from '../../errors.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
+import { currentStep, mistake } from './attempt-calls.ts';
 import { validTraceState } from './trace-state.ts';
 
 /** Values that outgoing calls take from the code around them. `runInContext` sets them. */
@@ -102,15 +104,26 @@ export function currentTrace(): TraceFields {
  * Returns the idempotency key for the next call with an effect. The first call of a context gets
  * the key itself, and the next ones `KEY/2`, `KEY/3` and so on: otherwise a receiver would take the
  * second call for a repetition of the first.
+ *
+ * In a step, a second call is a mistake. If it came only in some attempts, for example to renew a
+ * token, it would change the key of a charge between two attempts.
  */
-export function takeIdempotencyKey(): string | undefined {
+export function takeIdempotencyKey(call = 'the call'): string | undefined {
   const context = storage.getStore();
   if (context?.idempotencyKey === undefined) return undefined;
-  context.taken++;
-  if (context.taken === 1) return context.idempotencyKey;
-  const key = `${context.idempotencyKey}/${context.taken}`;
+  const { idempotencyKey } = context;
+  const count = ++context.taken;
+  if (count === 1) return idempotencyKey;
+  const whole = `${idempotencyKey}/${count}`;
   // A receiver may have accepted the long keys of this context before.
-  return context.idempotencyKey.length > MAX_KEY_LENGTH ? key : shortKey(key);
+  const key = idempotencyKey.length > MAX_KEY_LENGTH ? whole : shortKey(whole);
+  if (currentStep() === null) return key;
+  const former = key === whole ? `\`\${key}/${count}\`` : JSON.stringify(key);
+  const message =
+    `${call} is a further write without an idempotency key, and was not sent. If it repeats the first write, give ` +
+    `both idempotencyKey: key. Otherwise move it into a step of its own, or give it idempotencyKey: ${former}, ` +
+    'which keeps the key that it had in earlier releases';
+  throw mistake(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'idempotencyKey' } }));
 }
 
 /** Returns a key that is short enough as it is, and otherwise its beginning with its hash. */

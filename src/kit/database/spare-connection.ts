@@ -1,5 +1,5 @@
 /**
- * SpareConnection keeps the runs of a strict service moving while its pool has no free connection.
+ * SpareConnection keeps the runs of a service moving while its pool has no free connection.
  *
  * Such a run takes no step without its copy in the database. If steps or requests hold all
  * connections while they wait for runs, as in `execute`, each side would wait for the other for

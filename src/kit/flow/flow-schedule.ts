@@ -3,7 +3,7 @@
  * up to which it has done so.
  *
  * A run may belong to another cell than that note. If only the run's cell is restored before the
- * run has a copy, the note would hide that the run is lost. So a strict service repeats such a
+ * run has a copy, the note would hide that the run is lost. So the service repeats such a
  * start at each look, and notes its time only when the run has ended. As with missed times, the
  * next time takes its place.
  */
@@ -12,7 +12,7 @@ import { put, type Shard } from '../../client/index.ts';
 import { keepTrying } from '../keep-trying.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';
-import { startRun } from './requests.ts';
+import { ensureRun } from './requests.ts';
 import { scheduledRunId } from './run-id.ts';
 import type { Schedule } from './schedule.ts';
 
@@ -75,13 +75,13 @@ async function followSchedule(
       const start = { flow: flow.name, id, input: new Date(due).toISOString(), mayRepeat: true };
       // The run may belong to another cell. Its outage must not delay the handoff of this shard.
       const cell = context.cell?.contextOf(id);
-      const { result } = await startRun(
+      const { result } = await ensureRun(
         cell ?? context,
         { ...start, ...(cell && { signal: stop }) },
         scheduledRunId(id),
       );
       const mayBeLost = result === null && cell !== undefined && cell.client !== client;
-      if (!(mayBeLost && knowsEnds && context.isStrict === true)) {
+      if (!(mayBeLost && knowsEnds)) {
         until = due;
         if (!(await write(until))) return;
         continue;

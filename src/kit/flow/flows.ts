@@ -5,7 +5,7 @@ import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../../base/stored-json.ts';
-import { currentStep } from '../calls/open-requests.ts';
+import { currentStep } from '../calls/attempt-calls.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { instancesOf, unlessForbidden } from '../names/known-names.ts';
@@ -36,6 +36,7 @@ import { KeptAttempts } from './run/attempts/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
 import { StallWatch } from './run/attempts/stall-watch.ts';
 import { Deliveries, type EventBacklog } from './run/waits/deliveries.ts';
+import { checkSameInput } from './same-input.ts';
 import { parseSchedule } from './schedule.ts';
 import { ShardRuns } from './shard-runs.ts';
 import { restoredError } from './stored-error.ts';
@@ -167,7 +168,14 @@ export class Flows implements ServicePart {
       ?.push(runSchedule(this.#context, runs.shard, scheduled, runs.history !== null, runs.stopping));
   }
 
-  async execute(flow: string, id: string, given: unknown, options: ExecuteOptions = {}): Promise<unknown> {
+  /** `startVersion`: version of the flow that the caller knows. */
+  async execute(
+    flow: string,
+    id: string,
+    given: unknown,
+    options: ExecuteOptions = {},
+    startVersion?: number,
+  ): Promise<unknown> {
     checkOptions('execute', options, { signal: true });
     // Throws before the start: the watch of results would wait for it.
     void this.#context.client;
@@ -175,13 +183,14 @@ export class Flows implements ServicePart {
     const run = { flow, id };
     // Before the first await: the caller may change its object.
     const input = asJson('input', given);
+    const asked = { ...run, input, startVersion };
     const step = currentStep();
     let isSent = false;
     let isNew = false;
     const start = async (): Promise<FoundRun> => {
       await step?.beforeChild();
       isSent = true;
-      const found = await this.#start({ ...run, input, isAwaited: true, caller: step?.caller });
+      const found = await this.#start({ ...asked, isAwaited: true, caller: step?.caller });
       isNew ||= found.isNew;
       if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
       if (found.result === null) child?.started();
@@ -200,18 +209,15 @@ export class Flows implements ServicePart {
       return await waiting;
     };
     const wait = step === null ? waiting : resume();
-    const {
-      error,
-      result,
-      isCancelled,
-      isResultDeleted,
-      lost: [part] = [],
-    } = await wait.catch((reason: unknown) => {
+    const finished = await wait.catch((reason: unknown) => {
       // The run may continue, and its record names this instance as the caller.
       const mayRun = isSent && (signal?.aborted === true || (KvorumError.is(reason) && reason.outcome === 'unknown'));
       if (mayRun && !this.#results.isAwaited(key)) void storeCaller(this.#context, run, false);
       throw reason;
     });
+    // The cluster may have forgotten the id, so that the result is that of kit_runs.
+    checkSameInput(asked, finished);
+    const { error, result, isCancelled, isResultDeleted, lost: [part] = [] } = finished;
     if (isNew && isCancelled === true && step?.hadChild === true) reportForgotten(this.#context, step.caller, run);
     if (error !== undefined) throw restoredError(error);
     if (isResultDeleted === true) {
@@ -223,8 +229,8 @@ export class Flows implements ServicePart {
     throw new KvorumError('ERR_INVALID_ARGUMENT', message, { outcome: 'unknown' });
   }
 
-  async startRun(flow: string, id: string, input: unknown): Promise<void> {
-    await this.#start({ flow, id, input: asJson('input', input) });
+  async startRun(flow: string, id: string, input: unknown, startVersion?: number): Promise<void> {
+    await this.#start({ flow, id, input: asJson('input', input), startVersion });
   }
 
   async send(flow: string, id: string, message: string, data: unknown, once?: string): Promise<void> {
@@ -264,6 +270,7 @@ export class Flows implements ServicePart {
     }
     const found = await findRun(this.#context, start);
     if (found === null) throw this.#capacity.refusal();
+    checkSameInput(start, found.record);
     return found;
   }
 

@@ -4,7 +4,8 @@ import { inParallel } from '../in-parallel.ts';
 import { checkPart } from '../keys.ts';
 import type { RunName } from './record/describe-run.ts';
 import { RunScan } from './record/run-scan.ts';
-import type { ExportedRun, RunRecord } from './records.ts';
+import type { RunRecord } from './records.ts';
+import type { ExportedRun } from './run-export.ts';
 import { Journal } from './run/journal/journal.ts';
 
 /** Journals that an export has in memory. Each may have 1 MiB. */

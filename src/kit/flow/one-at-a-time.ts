@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 
 import { KvorumError, messageOf } from '../../errors.ts';
+import { versionOfFlow, withVersion } from '../flow-name.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
 import { loopFunctions, NEXT_MESSAGE, QUEUED_MESSAGE, REMEMBERED_IDS, RESTARTED } from './loops/loop-messages.ts';
@@ -77,8 +78,8 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
     const message = `oneAtATime needs a name of its own, and the flow whose runs ${name} executes`;
     throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'flow' } });
   }
-  const execute = (run: Run, id: string, input: unknown): Promise<unknown> =>
-    run.child(flow as Flow<unknown, unknown>, id, input).catch((error: unknown) => {
+  const execute = (run: Run, id: string, input: unknown, version?: number): Promise<unknown> =>
+    run.child(withVersion(flow as Flow<unknown, unknown>, version), id, input).catch((error: unknown) => {
       if (!CancelledError.is(error))
         throw new Error(`the run ${id} of ${flow.name} has failed: ${messageOf(error)}`, { cause: error });
     });
@@ -86,11 +87,11 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
   const loop: OneAtATime<Input>['loop'] = async (run, given) => {
     let recent = given ?? [];
     try {
-      const { id, input, restarted } = Object((await run.waitFor(NEXT_MESSAGE))!.data) as NextRun;
+      const { id, input, version, restarted } = Object((await run.waitFor(NEXT_MESSAGE))!.data) as NextRun;
       if (restarted !== undefined) await execute(run, restarted, RESTARTED);
       else if (!recent.includes(checkPart('id', id))) {
         recent = [...recent, id].slice(-REMEMBERED_IDS);
-        await execute(run, id, input);
+        await execute(run, id, input, version);
       }
     } catch (error) {
       reportInFlow(error);
@@ -105,7 +106,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
         `${name}.add needs a transaction or a service as its first argument`,
       );
     }
-    const data = { id: checkPart('id', id), input: asJson('input', input) };
+    const data = { id: checkPart('id', id), input: asJson('input', input), version: versionOfFlow(flow) };
     const whole: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
     const isLarge = bytesOf(JSON.stringify(data.input ?? null)) > MAX_COPIED_BYTES;
     const marker: QueueMarker = isLarge ? { loop: whole.loop, hasLargeInput: true } : whole;

@@ -1,22 +1,21 @@
 /** Starts runs and sends messages, from any process. The owner of the shard does the rest. */
 import { createHash } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
 
 import { randomId } from '../../base/random-id.ts';
-import { exists, get, missing } from '../../client/index.ts';
+import { exists, get, missing, type Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext, traceOf } from '../calls/call-context.ts';
-import { currentStep } from '../calls/open-requests.ts';
+import { currentStep } from '../calls/attempt-calls.ts';
 import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
-import type { KitContext, RequestContext } from '../types.ts';
-import { reportDoubt } from './doubts.ts';
+import type { RequestContext } from '../types.ts';
 import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
-import { asJson, restartsOf, RUN_FORMAT, startFields } from './records.ts';
+import { asJson, RUN_FORMAT, startFields } from './records.ts';
 import type { CallingRun, FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
+import { checkSameInput, type StoredStart } from './same-input.ts';
 
 export interface RunStart {
   readonly flow: string;
@@ -46,6 +45,8 @@ export interface FoundRun {
   readonly isNew: boolean;
   /** Null if the run has not finished. */
   readonly result: FinishedRun | null;
+  /** Record of the run that the call has found, open or finished. Null for a new run. */
+  readonly record: StoredStart | null;
   /** Revision at which the run was started or found. */
   readonly revision: number;
 }
@@ -113,39 +114,27 @@ export function messageWrite(
 
 /**
  * Starts a run, unless the id exists: one commit. `given`: id that is unique for the start, and the
- * same if the start is repeated.
+ * same if the start is repeated. Rejects with ERR_IDEMPOTENCY_MISMATCH for another input.
  */
-export async function startRun(
-  context: RequestContext | KitContext,
-  start: RunStart,
-  given?: string,
-): Promise<FoundRun> {
+export async function startRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
+  const run = await ensureRun(context, start, given);
+  checkSameInput(start, run.record);
+  return run;
+}
+
+/** Like `startRun`, for the kit's own starts, which need a run of the id with any input. */
+export async function ensureRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const { keys } = context;
   const finished = keys.finished(start.flow, start.id);
-  const isStrict = 'isStrict' in context && context.isStrict;
-  const open = isStrict ? [get(keys.run(start.flow, start.id))] : [];
+  const reads = [get(finished), get(keys.run(start.flow, start.id)), ...getMarks(keys)];
   const { succeeded, responses, revision } = await context.client.txn(
-    { if: [...write.if, ...notMoved(keys)], then: write.then, else: [get(finished), ...open, ...getMarks(keys)] },
+    { if: [...write.if, ...notMoved(keys)], then: write.then, else: reads },
     { signal: start.signal },
   );
-  if (succeeded) return { isNew: true, result: null, revision };
-  throwIfMoved(responses.slice(1 + open.length));
-  const { entry } = responses[0];
-  if (isStrict) warnOfOtherInput(context, start, (entry ?? responses[1]!.entry)!.value);
-  return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
-}
-
-/**
- * Warns in a strict service if a start has found a run with another input. `stored`: record of that
- * run, open or finished. It may no longer have its first input.
- */
-export function warnOfOtherInput(context: KitContext, start: RunStart, stored: string): void {
-  if (context.isStrict !== true) return;
-  const first = JSON.parse(stored) as RunRecord & Partial<FinishedRun>;
-  const isReplaced = (first.origin ?? first.row?.origin ?? first.isContinued ?? first.isInputShortened) !== undefined;
-  if (isReplaced || first.input === undefined || restartsOf(first.run).count > 0) return;
-  if (!isDeepStrictEqual(first.input, asJson('input', start.input))) reportDoubt(context, 'other_input', start);
+  if (succeeded) return { isNew: true, result: null, record: null, revision };
+  throwIfMoved(responses.slice(2));
+  return foundRun(responses[0]!.entry, responses[1]!.entry, revision)!;
 }
 
 /** Resolves with null if there is no such run. */
@@ -154,12 +143,17 @@ export async function findRun(
   { flow, id }: Pick<RunStart, 'flow' | 'id'>,
 ): Promise<FoundRun | null> {
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
-  const run = await client.keys({ start: key, end: `${key}\0` });
+  const open = await client.list({ start: key, end: `${key}\0` });
   // After the run itself: it may finish meanwhile.
-  const finished = run.entries.length > 0 ? null : await client.get(keys.finished(flow, id));
-  const { revision } = run;
-  if (finished !== null) return { isNew: false, result: JSON.parse(finished.value) as FinishedRun, revision };
-  return run.entries.length > 0 ? { isNew: false, result: null, revision } : null;
+  const finished = open.entries.length > 0 ? null : await client.get(keys.finished(flow, id));
+  return foundRun(finished, open.entries[0] ?? null, open.revision);
+}
+
+function foundRun(finished: Entry | null, open: Entry | null, revision: number): FoundRun | null {
+  const entry = finished ?? open;
+  if (entry === null) return null;
+  const record = JSON.parse(entry.value) as StoredStart;
+  return { isNew: false, result: finished === null ? null : (record as FinishedRun), record, revision };
 }
 
 /** Returns the id of the messages with a name and an idempotency key. Undefined without a key. */
@@ -228,7 +222,8 @@ function startOf(item: RunStart, firstSentAt: number | undefined): RunStart {
 /**
  * Performs an item of the outbox. `itemId` is unique for the item and the same in a repetition,
  * which has no further effect. It is the position of the item, a time in microseconds, in base 36.
- * Rejects with ERR_RUN_FINISHED if the run has ended before the item was sent.
+ * Rejects with ERR_IDEMPOTENCY_MISMATCH if the run has another input, and with ERR_RUN_FINISHED if
+ * it has ended before the item was sent.
  *
  * After a restore, the cluster has runs as open that have ended since the backup. `hasEndedBefore`
  * asks the database whether a run of another start has ended before a time.

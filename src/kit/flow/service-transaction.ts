@@ -9,15 +9,15 @@ import { hashOfBytes } from '../../base/xxh32.ts';
 import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
 import type { KitAttempt, KitEffect } from '../../client/transactions/transaction-types.ts';
 import { KvorumError } from '../../errors.ts';
-import { currentContext } from '../calls/call-context.ts';
-import { currentStep, noteNoEffect, noteTransaction } from '../calls/open-requests.ts';
+import { currentStep, noteWrite } from '../calls/attempt-calls.ts';
+import { noteCommitted, noteRolledBack } from '../calls/once-keys.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
-import { noteOnceKey } from './doubts.ts';
 import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
 import type { RunRecord, StoredMessage } from './records.ts';
-import { messageWrite, sendMessage, startWrite, warnOfOtherInput, type RunMessage, type RunStart } from './requests.ts';
+import { messageWrite, sendMessage, startWrite, type RunMessage, type RunStart } from './requests.ts';
 import { earlyPuts } from './run/waits/early-messages.ts';
+import { checkSameInput, type StoredStart } from './same-input.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { sortable } from '../keys.ts';
 import type { KitContext } from '../types.ts';
@@ -28,7 +28,8 @@ import type { FlowItemWrite, StartableFlow, StartCapacity } from '../tx/types.ts
 export interface ServiceTransaction extends KeyTransaction {
   /**
    * Starts a run of a flow, unless a run with this id exists. If that run has finished, `onError`
-   * gets ERR_RUN_FINISHED. A strict service warns if that run has another input.
+   * gets ERR_RUN_FINISHED. If that run has another input, the whole transaction rejects with
+   * ERR_IDEMPOTENCY_MISMATCH.
    */
   start<Input>(this: void, flow: StartableFlow<Input>, id: string, input: NoInfer<Input>): void;
   /**
@@ -108,14 +109,11 @@ export class ServiceTransactions {
         const sent = Promise.all(lateMarkers.map((marker) => this.#sendLate(marker)));
         await within(this.#context.environment, MARKER_WAIT_MS, sent);
       }
-      if (once !== undefined) {
-        noteTransaction();
-        noteOnceKey(this.#context, 'transact', once);
-      }
+      if (once !== undefined) noteCommitted(`transact ${service}`, once);
       return result;
     } catch (error) {
-      if (KvorumError.is(error) && error.outcome === 'unknown') noteTransaction();
-      if (thrown !== undefined && error === thrown.error && hasKeyOfStep(options)) noteNoEffect(error);
+      if (KvorumError.is(error) && error.outcome === 'unknown') noteWrite();
+      if (thrown !== undefined && error === thrown.error) noteRolledBack(keyOf(options), error);
       throw error;
     }
   }
@@ -163,7 +161,7 @@ export class ServiceTransactions {
     if (found !== null) {
       // The caller may have changed its object since the start.
       const { input } = JSON.parse(write.then[0].value) as RunRecord;
-      attempt.onCommit(() => warnOfOtherInput(this.#context, { ...start, input }, found));
+      checkSameInput({ ...start, input }, JSON.parse(found) as StoredStart);
       if (open !== null) return;
       return this.#reportFinished(attempt, start, 'so this start has no effect: give each run an id of its own');
     }
@@ -233,11 +231,6 @@ function checkRepeated(lostHashes: readonly number[], hash: number | null, effec
 }
 
 /** Whether the transaction is the idempotent effect of the step that calls it. */
-function hasKeyOfStep(options: TransactOptions): boolean {
-  const { idempotencyKey } = currentContext();
-  return idempotencyKey !== undefined && keyOf(options)?.includes(idempotencyKey) === true;
-}
-
 function keyOf({ once }: TransactOptions): string | undefined {
   return typeof once === 'object' ? once.key : once;
 }

@@ -35,9 +35,9 @@ import { EXPIRY_CAUSE, MESSAGE_CAUSE, removeTimers } from './run/waits/early-mes
 import type { Overruns } from './run/attempts/attempt-timeout.ts';
 import type { FailingSteps } from './run/attempts/failing-steps.ts';
 import type { KeptAttempts } from './run/attempts/kept-attempts.ts';
-import type { Backlog, DeclaredFlow, EndExtras, OwnedRun, ReadJournal, Resident, RunOwner } from './run/run-types.ts';
+import type { Backlog, DeclaredFlow, OwnedRun, ReadJournal, Resident, RunOwner } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
-import type { FinishedRun } from './records.ts';
+import type { FinishedRun, WholeInput } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
 import { NEVER } from './repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from './requests.ts';
@@ -348,7 +348,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     run: OwnedRun,
     result: FinishedRun,
     operations: readonly Operation[],
-    { wholeInput, deferredRow }: EndExtras,
+    wholeInput: WholeInput | null,
   ): Promise<boolean> {
     const { resultLease } = this.#options;
     const { keys } = this.context;
@@ -356,20 +356,14 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const value = JSON.stringify(result);
     const inputKey = wholeInput === null ? null : keys.wholeInput(run.flow.name, run.id);
     const deleted = this.#addResult(key, inputKey);
-    let hasExtras = true;
     const make = async (refusals: number): Promise<readonly Operation[]> => {
       const lease = await resultLease.id();
-      // The first refusal frees the reserve. The extras are not worth the results of other runs.
-      hasExtras = refusals < 2;
-      const input = inputKey === null ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
-      return [put(key, value, { lease }), ...operations, ...deleted, ...(hasExtras ? [...input, ...deferredRow] : [])];
+      // The first refusal frees the reserve. After the second, the results of other runs would have
+      // to make room for the input, which only a restart needs.
+      const input = inputKey === null || refusals >= 2 ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
+      return [put(key, value, { lease }), ...operations, ...deleted, ...input];
     };
-    const isWritten = await this.#writeLast(run, make, operations);
-    if (deferredRow.length > 0) {
-      if (hasExtras) this.history?.moveDeferred();
-      else this.history?.dropped('the database does not answer, and the store of the cluster is full');
-    }
-    return isWritten;
+    return await this.#writeLast(run, make, operations);
   }
 
   delete(run: OwnedRun, operations: readonly Operation[]): Promise<boolean> {

@@ -20,16 +20,16 @@ export class KitMetrics {
   readonly doubts = counter(
     this.registry,
     'doubts_total',
-    'Times that a run could repeat or lose an effect, by cause: unknown_outcome, old_key, ' +
-      'repeated_id, other_input, late_copy, unnamed_sleep, reused_key, guessed_order, unread_message',
+    'Times that a run has stopped because it could repeat or lose an effect, by cause: unknown_outcome, ' +
+      'repeated_id, late_copy',
     ['flow', 'cause'],
   );
 
   readonly events = counter(
     this.registry,
     'events_total',
-    'Events, by result: published, handled, failed (an attempt of a handler), parked, skipped (its handler was ' +
-      'removed), ignored (no version has one)',
+    'Events, by result: published, handled, failed (an attempt of a handler), parked, ignored (it has never ' +
+      'had a handler, or an operator has dropped its name)',
     ['topic', 'result'],
   );
 

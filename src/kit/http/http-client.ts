@@ -6,7 +6,7 @@ import { withOutcome } from '../../base/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
 import { http1Fetch } from '../../client/transport/http1-fetch.ts';
 import { invalidOption, KvorumError, messageOf, type ErrorCode } from '../../errors.ts';
-import { isDeclined, NonRetryableError } from '../calls/non-retryable-error.ts';
+import { NonRetryableError } from '../calls/non-retryable-error.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
@@ -14,7 +14,7 @@ import { currentContext, takeIdempotencyKey, type Trace } from '../calls/call-co
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
 import { exchange, retryAfterMs, urlOf, type HttpAnswer, type HttpRequest } from './http-exchange.ts';
 import { InstanceWait } from './instance-wait.ts';
-import { noteInconclusiveRetry, sendTracked, statusOf } from '../calls/open-requests.ts';
+import { currentAttempt, mayHaveTakenEffect, mistake, noteWrite, statusOf } from '../calls/attempt-calls.ts';
 import { keepSingleTraceparent } from './single-traceparent.ts';
 
 /** Options of `service.httpClient`: time limit, retries, circuit breaker and concurrency. */
@@ -40,8 +40,7 @@ export interface HttpClientOptions {
    * a call has 3 `attempts`, and one attempt may use the whole `timeout`. Set a shorter
    * `attemptTimeout` if the call should also retry a request that gets no response.
    *
-   * For a payment in a step, set `attempts: 1`. The step then makes the retries, and knows whether
-   * an earlier request may have been booked.
+   * In a step with `attempts: 1`, a write is sent only once, whatever this option says.
    */
   readonly retry?:
     | {
@@ -80,8 +79,9 @@ export interface HttpRequestOptions {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
    * Lets the receiver recognize a repetition, so that the client may repeat the request. Printable
-   * ASCII. By default, the first request of a step other than GET has the step's key, and further
-   * requests have `KEY/2`, `KEY/3` and so on.
+   * ASCII. By default, the first request of a step other than GET has the step's key. A further
+   * such request needs this option, or the run is held. In an event handler, further requests have
+   * `KEY/2`, `KEY/3` and so on. Use this option instead of a header `Idempotency-Key`.
    */
   readonly idempotencyKey?: string | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -130,7 +130,7 @@ export interface HttpClientParts {
  * If an instrumentation of `fetch` adds a `traceparent` of the same trace, its header is kept.
  *
  * @example
- * const payments = orders.httpClient('payments', { timeout: '5s', retry: { attempts: 1 } });
+ * const payments = orders.httpClient('payments', { timeout: '5s' });
  * const { body } = await payments.post<{ id: string }>('/charges', { order: '42', total: 900 });
  */
 export class HttpClient {
@@ -195,30 +195,38 @@ export class HttpClient {
   ): Promise<HttpAnswer<Body>> {
     checkOptions(method.toLowerCase(), options, REQUEST_OPTIONS);
     const { headers, idempotencyKey, signal } = options;
-    // Taken before the first await, so that parallel calls of a step keep their order.
-    const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey());
+    const own = headersFrom({ ...this.#options.headers, ...headers });
+    // Taken before the first await, so that parallel calls keep their order.
+    const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey(`${method} ${path}`));
     const context = currentContext();
-    const made = headersOf({ ...this.#options.headers, ...headers }, key, context);
+    const made = withContext(own, key, context);
     if (context.trace !== undefined) keepSingleTraceparent();
     const request = { method, headers: made, body: encodedBody(body, made), refusedShards: new Set<string>() };
     const isRepeatable = method === 'GET' || key !== undefined;
     const late = new KvorumError('ERR_TIMEOUT', `${method} ${path}: ${this.name} did not answer in time`, {
       outcome: method === 'GET' ? 'none' : 'unknown',
     });
-    const id = key === undefined ? Symbol(path) : [this.name, method, path, key].join(' ');
-    const answer = await sendTracked(method === 'GET' ? null : id, () =>
+    const attempt = currentAttempt();
+    const isRead = method === 'GET';
+    const attempts = !isRepeatable || (!isRead && attempt?.step.isAtMostOnce === true) ? 1 : this.#attempts;
+    const send = (): Promise<HttpAnswer> =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
-        this.#repeat({ isRepeatable, isRead: method === 'GET' }, ends, (ended) =>
+        this.#repeat({ isRepeatable, isRead, attempts }, ends, (ended) =>
           this.#attempt(path, late, { ...request, isRepeatable, signal: ended }),
         ),
-      ),
-    );
+      );
+    const id = isRead ? null : [this.name, method, path, key].join(' ');
+    const answer = await (attempt?.send({ id, isOwnService: this.#options.url === undefined }, send) ?? send());
     return answer as HttpAnswer<Body>;
   }
 
   /** Runs the attempts of a request, with pauses between them. */
   async #repeat(
-    { isRepeatable, isRead }: { readonly isRepeatable: boolean; readonly isRead: boolean },
+    {
+      isRepeatable,
+      isRead,
+      attempts,
+    }: { readonly isRepeatable: boolean; readonly isRead: boolean; readonly attempts: number },
     signal: AbortSignal,
     attempt: (signal: AbortSignal) => Promise<HttpAnswer>,
   ): Promise<HttpAnswer> {
@@ -228,16 +236,12 @@ export class HttpClient {
     let last: KvorumError | null = null;
     /** A request was sent that may take effect later. */
     let isUncertain = false;
-    /** Like `isUncertain`, but not after a response such as 429. */
-    let mayBeBooked = false;
-    for (let left = this.#attempts; ; left--) {
+    for (let left = attempts; ; left--) {
       try {
         return await attempt(signal);
       } catch (thrown) {
         // The request before this one may be in progress: some receivers then answer 409.
         const error = isUncertain && statusOf(thrown) === 409 ? (thrown as NonRetryableError).cause : thrown;
-        const status = statusOf(error);
-        if (mayBeBooked && status !== undefined && !isDeclined({ status })) noteInconclusiveRetry();
         // The queue has refused a repetition, but the request before it was sent.
         if (last !== null && KvorumError.is(error, 'ERR_OVERLOADED')) throw last;
         if (KvorumError.is(error) && error.outcome === 'unknown') isUncertain = !isRead;
@@ -248,7 +252,7 @@ export class HttpClient {
         // A handoff may take seconds, so a refusal costs no attempt.
         if (KvorumError.is(error, 'ERR_NOT_OWNER')) left++;
         if (!isRepeatable || left <= 1 || isFinal || isOver) throw last;
-        mayBeBooked ||= !isRead && mayHaveTakenEffect(error);
+        if (!isRead && mayHaveTakenEffect(thrown)) noteWrite();
         await sleep(environment, pauseMs, signal);
         // The error of the last attempt says more than that of the breaker.
         if (this.#parts.breaker.isOpen) throw last;
@@ -410,6 +414,7 @@ async function exchangeForOneShard(url: URL, request: CallRequest): Promise<Http
     if (!KvorumError.is(error, 'ERR_NOT_OWNER')) throw error;
     const { details } = error;
     if (request.refusedShards.add(JSON.stringify([details['space'], details['shard']])).size === 1) throw error;
+    if (request.method !== 'GET') noteWrite();
     const message = `${request.method} ${url.pathname} was refused for two different shards, and may be half done`;
     const cause = new KvorumError('ERR_HTTP_RESPONSE', message, { outcome: 'unknown', details });
     throw new NonRetryableError(message, { cause });
@@ -422,11 +427,6 @@ export function checkClientOptions(options: HttpClientOptions): void {
   checkOptions('httpClient', options, OPTIONS);
   checkOptions('httpClient', retry, { attempts: true, attemptTimeout: true }, 'retry');
   checkOptions('httpClient', breaker, { failures: true, resetAfter: true }, 'breaker');
-}
-
-/** False if the request was not sent, or if the receiver has rejected it, for example with 429. */
-function mayHaveTakenEffect({ outcome, details: { status } }: KvorumError): boolean {
-  return outcome === 'unknown' && !(typeof status === 'number' && status >= 400 && status < 500);
 }
 
 /** Meaning of an error for the health of the receiver. */
@@ -449,17 +449,15 @@ function failedTrial(name: string, error: unknown): KvorumError {
   });
 }
 
-function headersOf(
-  given: Readonly<Record<string, string>>,
-  key: string | undefined,
-  { trace, traceState }: Trace,
-): Headers {
-  let headers: Headers;
+function headersFrom(given: Readonly<Record<string, string>>): Headers {
   try {
-    headers = new Headers(given);
+    return new Headers(given);
   } catch (error) {
     throw invalidOption('headers', messageOf(error));
   }
+}
+
+function withContext(headers: Headers, key: string | undefined, { trace, traceState }: Trace): Headers {
   if (trace !== undefined && !headers.has('traceparent')) {
     headers.set('traceparent', trace);
     if (traceState !== undefined && !headers.has('tracestate')) headers.set('tracestate', traceState);
@@ -467,6 +465,12 @@ function headersOf(
   if (key === undefined) return headers;
   if (!/^[\x21-\x7E]{1,4096}$/u.test(key))
     throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');
+  if ((headers.get('idempotency-key') ?? key) !== key) {
+    const remedy =
+      'Remove the header, which keeps the keys that open runs have sent. For new runs, you can pass its value as ' +
+      'the option idempotencyKey';
+    throw mistake(invalidOption('headers', `must not have an Idempotency-Key besides the key of the call. ${remedy}`));
+  }
   headers.set('idempotency-key', key);
   return headers;
 }

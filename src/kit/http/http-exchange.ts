@@ -27,6 +27,9 @@ const NOT_SENT: ReadonlySet<unknown> = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EH
 /** Statuses 4xx after which the same request may succeed. */
 const TRANSIENT: ReadonlySet<number> = new Set([408, 425, 429]);
 
+/** Headers with which Adyen and Stripe say that a response is no refusal, whatever its status. */
+const RETRY_HEADERS = ['transient-error', 'stripe-should-retry'];
+
 /** Longest wait that a receiver can ask for. Quotas are mostly renewed within a day. */
 export const MAX_RETRY_AFTER_MS = 86_400_000;
 const SECONDS = /^\d+$/u;
@@ -102,14 +105,27 @@ function timeOf(date: unknown): number | null {
   return Number.isNaN(time) ? null : time;
 }
 
+/** `headers`: a `Headers`, or an object with names in lower case, as the errors of SDKs have. */
+export function isTransientResponse(headers: unknown): boolean {
+  const given = Object(headers) as Readonly<Record<string, unknown>> & Partial<Pick<Headers, 'get'>>;
+  return RETRY_HEADERS.some((name) => (typeof given.get === 'function' ? given.get(name) : given[name]) === 'true');
+}
+
 function statusError(what: string, { status, headers, body }: HttpAnswer): Error {
   const { location, date, 'retry-after': retryAfter } = headers;
   const isDate = retryAfter !== undefined && !SECONDS.test(retryAfter) && date !== undefined;
   const problem = status < 300 ? 'is not the JSON that it claims to be' : `has status ${status}`;
   const target = status >= 300 && status < 400 && location !== undefined ? `, a redirection to ${location}` : '';
+  const isTransient = isTransientResponse(headers);
   const error = new KvorumError('ERR_HTTP_RESPONSE', `the answer to ${what} ${problem}${target}`, {
     outcome: 'unknown',
-    details: { status, body, ...(retryAfter !== undefined && { retryAfter }), ...(isDate && { date }) },
+    details: {
+      status,
+      body,
+      ...(retryAfter !== undefined && { retryAfter }),
+      ...(isDate && { date }),
+      ...(isTransient && { isTransient }),
+    },
   });
   const hint = hintIn({ headers });
   // The receiver is sharded, and promises that the request had no effect.
@@ -119,7 +135,7 @@ function statusError(what: string, { status, headers, body }: HttpAnswer): Error
       details: { ...hint, status, body },
     });
   }
-  const isFinal = status >= 300 && status < 500 && !TRANSIENT.has(status);
+  const isFinal = status >= 300 && status < 500 && !TRANSIENT.has(status) && !isTransient;
   return isFinal ? new NonRetryableError(error.message, { cause: error }) : error;
 }
 

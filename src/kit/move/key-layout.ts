@@ -7,7 +7,7 @@ import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { SERVICE_KINDS, SHARDS, TOPIC_KINDS } from '../keys.ts';
 import { nameOfPart } from '../names/known-names.ts';
 import type { TopicPublisher, LastEvent } from '../topic/topic-list.ts';
-import { wantedVersions, type VersionHistory } from '../topic/versions/version-history.ts';
+import { wantedEvents, withEvents, type HandlerHistory } from '../topic/versions/handler-history.ts';
 
 export type Placement =
   /**
@@ -106,14 +106,8 @@ function mergeRegistrations(values: readonly string[], key: string): string {
   return highest(({ length }) => length)(keeping.length > 0 ? keeping : values);
 }
 
-/** Adds the versions that only other cells want, as an instance does: no event is given up. */
+/** An event that any cell wants stays wanted. */
 function mergeHistories(values: readonly string[]): string {
-  const [first, ...others] = values.map((value) => JSON.parse(value) as VersionHistory);
-  const { starts } = first!;
-  const versions = new Map(first!.versions.map((version) => [version.id, version]));
-  for (const version of others.flatMap(wantedVersions)) {
-    if (versions.has(version.id)) continue;
-    versions.set(version.id, { ...version, joined: 0, deployed: 0, resumed: starts, started: starts });
-  }
-  return JSON.stringify({ starts, versions: [...versions.values()] } satisfies VersionHistory);
+  const [first, ...others] = values.map((value) => JSON.parse(value) as HandlerHistory);
+  return JSON.stringify(withEvents(first!, others.flatMap(wantedEvents)));
 }

@@ -2,7 +2,7 @@
 import { del, delPrefix, json, modRevision, put, type Client, type Guard, type Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { joined, ServiceKeys, TopicKeys } from '../keys.ts';
-import { withoutEvents, type VersionHistory } from '../topic/versions/version-history.ts';
+import { withoutEvents, type HandlerHistory } from '../topic/versions/handler-history.ts';
 import {
   foldersOf,
   instancesOf,
@@ -136,7 +136,7 @@ async function tracesOfTopic(client: Client, plan: ResetPlan, topic: TopicReset)
       const shards = await foldersOf(client, prefix);
       operations.push(...shards.map((shard) => delPrefix(`${prefix}${shard}/${joined(name)}/`)));
     }
-    const history = await client.with(json<VersionHistory>()).get(keys.handlerHistory);
+    const history = await client.with(json<HandlerHistory>()).get(keys.handlerHistory);
     if (history !== null) operations.push(put<unknown>(history.key, withoutEvents(history.value, name, null)));
   }
   return operations;

@@ -6,7 +6,7 @@ import { invalidOption, KvorumError } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
-import { currentStep, trackPermit } from '../calls/open-requests.ts';
+import { currentAttempt, currentStep } from '../calls/attempt-calls.ts';
 import { RateWindow, type StoredWindow } from './rate-window.ts';
 
 /** Options of `service.rateLimit`. */
@@ -101,7 +101,7 @@ export class RateLimit {
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
-    await trackPermit(this.#wait(true, timeoutMs, signal));
+    await asWait(this.#wait(true, timeoutMs, signal));
   }
 
   /** Resolves with true if there is a permit now. Does not wait for the next interval. */
@@ -109,7 +109,7 @@ export class RateLimit {
     if (!this.#hasPermit() && (this.#waiting.size > 0 || this.#isPausing)) {
       return this.#failure === null ? Promise.resolve(false) : Promise.reject(this.#failure);
     }
-    return trackPermit(this.#wait(false, Infinity, undefined));
+    return asWait(this.#wait(false, Infinity, undefined));
   }
 
   /** @internal */
@@ -332,4 +332,9 @@ function parsed(text: string): StoredWindow | null {
   const { window, taken, age } = read ?? {};
   const isValid = [window, taken, age].every((value) => Number.isSafeInteger(value) && value! >= 0);
   return isValid ? { window: window!, taken: taken!, age: age! } : null;
+}
+
+/** A step that has begun with this wait has had no effect if the wait fails. */
+function asWait(permit: Promise<boolean>): Promise<boolean> {
+  return currentAttempt()?.wait(permit) ?? permit;
 }

@@ -7,7 +7,7 @@ import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
 import { changeHistory, topicsOf } from './versions/stored-versions.ts';
-import { withoutEvents } from './versions/version-history.ts';
+import { withoutEvents } from './versions/handler-history.ts';
 
 /** Keys that are listed at a time. */
 const PAGE = 1000;
@@ -129,8 +129,9 @@ export async function dropEvents(
   { service, topic, event }: { readonly service: string; readonly topic: string; readonly event: string },
   timeoutMs: number,
 ): Promise<{ readonly requested: number; readonly dropped: number }> {
-  await changeHistory(client, new ServiceKeys(service), (history) => withoutEvents(history, topic, event));
+  // First, because the instances remove the events as soon as the history has changed.
   const parked = (await listParked(client, service)).filter((one) => one.topic === topic && one.event === event);
+  await changeHistory(client, new ServiceKeys(service), (history) => withoutEvents(history, topic, event));
   return { requested: parked.length, dropped: await performRequests(client, 'drop-name', service, parked, timeoutMs) };
 }
 

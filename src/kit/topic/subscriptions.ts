@@ -111,16 +111,14 @@ export class Subscriptions implements ServicePart {
     }
   }
 
-  async start(version?: string): Promise<void> {
+  async start(): Promise<void> {
     this.#isStarted = true;
     if (this.#subscriptions.size === 0) return;
-    this.#versions ??= this.#createVersions(version);
+    this.#versions ??= this.#createVersions();
     for (const { topic } of this.#subscriptions.values()) await writeFirstPositions(this.#context, topic);
     await this.#versions.delegation.start();
     await this.#versions.handled.start();
     for (const subscription of this.#subscriptions.values()) {
-      // An alert sees the first increase only of a series that exists before.
-      this.#context.metrics.events.inc({ topic: subscription.topic.name, result: 'skipped' }, 0);
       subscription.feed = new TopicFeed(this.#context, subscription.topic.name);
     }
     this.#requests.start();
@@ -167,7 +165,7 @@ export class Subscriptions implements ServicePart {
     ]);
   }
 
-  #createVersions(label: string | undefined): Versions {
+  #createVersions(): Versions {
     const context = this.#context;
     const subscriptions = [...this.#subscriptions];
     const handlers = subscriptions.flatMap(([topic, { handlers: all }]) =>
@@ -176,7 +174,6 @@ export class Subscriptions implements ServicePart {
     const handled = new HandledEvents(context, {
       topics: subscriptions.map(([topic, { handlers: all }]) => [topic, all.names]),
       offer: { hasDatabase: context.database !== null, handlers },
-      label,
       onChange: () => {
         delegation.check();
         for (const subscriber of this.#subscribers) subscriber.wake();
@@ -239,7 +236,6 @@ export class Subscriptions implements ServicePart {
         unhandledNames.map((event) => [topic, event] as const),
       );
       this.#versions!.unhandled.check(parked);
-      this.#versions!.handled.check();
       // Not awaited: a database that does not answer must not delay the reports, or the end.
       if (database !== null && !this.#isChecking) void this.#check(database);
     }

@@ -9,8 +9,8 @@ import { dateDone, deleteDone } from './done.ts';
 import { deletePublished, noteDeletion } from './outbox.ts';
 
 const DAY_MS = 86_400_000;
-/** Default of `ServiceOptions.outboxRetention`. */
-export const OUTBOX_RETENTION_MS = 2 * DAY_MS;
+/** Default of `ServiceOptions.outboxRetention`: a day more than the default backups reach back. */
+export const OUTBOX_RETENTION_MS = 4 * DAY_MS;
 /** Time within which a repeated transaction gets the stored result, and a repeated run its end. */
 export const DONE_RETENTION_MS = 30 * DAY_MS;
 /** Interval at which old rows are deleted. */

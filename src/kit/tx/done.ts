@@ -19,9 +19,9 @@ export const UNDATED = Number.MAX_SAFE_INTEGER;
  * Kind of a key: of a request, of a step, or of an event in the cluster's outbox. Keys that clients
  * choose must not meet the others. `settled` marks a step whose row has the result of an operator.
  * `taken` marks a message that a past round or run has got. `ended` is the tombstone of a row of
- * kit_runs. For `pulse`, see database-losses.ts.
+ * kit_runs. `request` has the hash of `once.request`. For `pulse`, see database-losses.ts.
  */
-export type DoneKind = 'tx' | 'run' | 'outbox' | 'settled' | 'taken' | 'ended' | 'pulse';
+export type DoneKind = 'tx' | 'request' | 'run' | 'outbox' | 'settled' | 'taken' | 'ended' | 'pulse';
 
 export interface DoneKey {
   readonly service: string;

@@ -11,6 +11,7 @@ import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem, PerformFlowI
  */
 const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_RUN_FINISHED',
+  'ERR_IDEMPOTENCY_MISMATCH',
   'ERR_TOO_LARGE',
   'ERR_INVALID_ARGUMENT',
   'ERR_BAD_KEY',

@@ -1,16 +1,17 @@
 /** Transactions of a service: `service.tx`, `run.tx` and those of event handlers. */
 import { Backoff } from '../../base/backoff.ts';
 import { sleep } from '../../base/environment.ts';
+import { hashOf, resultOf } from '../../client/transactions/once-record.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext, type Trace } from '../calls/call-context.ts';
-import { currentStep } from '../calls/open-requests.ts';
+import { currentStep } from '../calls/attempt-calls.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
-import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
+import type { BeginOptions, Database, IsolationOptions, Sql } from '../database/types.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { checkOptions, keyOfOnce, type OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { doneKey, insertDone, storeResult, UNDATED, type DoneKey } from './done.ts';
+import { doneKey, findDone, insertDone, storeResult, UNDATED, type DoneKey } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction, type OnOutgoing, type OutgoingRow } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
@@ -22,16 +23,24 @@ export interface TransactionOptions extends IsolationOptions {
    * effect once for each key of the service, within 30 days. A repetition waits for the first
    * transaction and returns its stored result.
    *
-   * The kit does not compare the requests: the same key with another body also gets the first
-   * result. If clients may confuse their keys, add the user or a hash of the body to the key.
+   * If clients choose the keys, put the user into the key, and pass the body as `request`, which
+   * must be JSON. A repetition with another `request` then rejects with ERR_IDEMPOTENCY_MISMATCH.
+   * Unless both calls have a `request`, the same key gets the first result.
    *
    * A string and `{ key }` mean the same. Undefined: no protection. A repeated request takes effect
    * again.
    */
-  readonly once?: string | readonly string[] | { readonly key: string } | undefined;
+  readonly once?: string | readonly string[] | { readonly key: string; readonly request?: unknown } | undefined;
 }
 
 const OPTIONS: OptionNames<TransactionOptions> = { once: true, isolation: true };
+export const ONCE_OF_TX = { key: true, request: true } as const;
+
+interface Once {
+  readonly done: DoneKey;
+  /** Row for the hash of `once.request`. The row `done` has room only for the result. */
+  readonly request?: { readonly row: DoneKey; readonly key: string; readonly hash: string } | undefined;
+}
 
 /** Time for which a transaction with a key is repeated after a commit with an unknown outcome. */
 const OUTCOME_TIMEOUT_MS = 10_000;
@@ -66,33 +75,36 @@ export class Transactions {
   async tx<T>(work: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     checkOptions('tx', options, OPTIONS);
     checkIsolation(options);
-    const key = keyOfOnce('tx', options.once);
+    const key = keyOfOnce('tx', options.once, ONCE_OF_TX);
     const begin = { isolation: options.isolation, isBackground: currentStep() !== null };
     // Later events must not overtake the events of this transaction.
     this.#batches?.close();
     if (key === undefined) return await this.#attempt(work, begin, null);
-    return await this.#once(work, begin, doneKey(this.#context.service, 'tx', key));
+    const { service } = this.#context;
+    const { request: body } = options.once as { readonly request?: unknown };
+    const request = body === undefined ? undefined : { row: doneKey(service, 'request', key), key, hash: hashOf(body) };
+    return await this.#once(work, begin, { done: doneKey(service, 'tx', key), request });
   }
 
   /** Implements `RunTransaction`. */
   async run<T>(work: (tx: Transaction) => T | Promise<T>, { key, ...options }: RunTransactionOptions): Promise<T> {
     const begin = { ...options, isBackground: true };
     if (key === undefined) return await this.#attempt(work, begin, null);
-    return await this.#once(work, begin, doneKey(this.#context.service, 'run', key));
+    return await this.#once(work, begin, { done: doneKey(this.#context.service, 'run', key) });
   }
 
   /**
    * After a commit with an unknown outcome, repeats the transaction. If the first one was
    * committed, its row in kit_done contains the result.
    */
-  async #once<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey): Promise<T> {
+  async #once<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, once: Once): Promise<T> {
     const { environment } = this.#context;
     const backoff = new Backoff(environment);
     let unknown: KvorumError | null = null;
     let deadline = Infinity;
     for (;;) {
       try {
-        return await this.#attempt(work, begin, key);
+        return await this.#attempt(work, begin, once);
       } catch (error) {
         if (KvorumError.is(error) && error.outcome === 'unknown') {
           if (unknown === null) deadline = environment.now() + OUTCOME_TIMEOUT_MS;
@@ -106,7 +118,7 @@ export class Transactions {
     }
   }
 
-  async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey | null): Promise<T> {
+  async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, once: Once | null): Promise<T> {
     const { service, cell, environment, tracer } = this.#context;
     const trace: Trace = currentContext();
     const { dialect } = this.#database;
@@ -116,13 +128,13 @@ export class Transactions {
       [sent, outgoing] = [[], null];
       const at = Math.floor(environment.wallNow());
       const doneAt = this.#isClockSet() ? at : UNDATED;
-      const earlier = key === null ? null : await insertDone(sql, key, doneAt);
+      const earlier = once === null ? null : await insertOnce(sql, once, doneAt);
       if (earlier !== null) return earlier.result as T;
       const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer });
       let value = await tx.call(work, this.#database);
-      if (key !== null && value !== undefined) {
+      if (once !== null && value !== undefined) {
         const text = jsonText('the result of the transaction', value);
-        await storeResult(sql, key, text);
+        await storeResult(sql, once.done, text);
         // The first caller gets the same value as all later ones.
         value = JSON.parse(text) as Awaited<T>;
       }
@@ -146,4 +158,18 @@ export class Transactions {
       `the service ${JSON.stringify(service)} has no database: pass the option \`db\``,
     );
   }
+}
+
+/** Like `insertDone`. Throws ERR_IDEMPOTENCY_MISMATCH if the key belongs to another request. */
+async function insertOnce(sql: Sql, { done, request }: Once, at: number): Promise<{ readonly result: unknown } | null> {
+  const earlier = await insertDone(sql, done, at);
+  if (request === undefined) return earlier;
+  const { row, key, hash } = request;
+  if (earlier === null) {
+    await insertDone(sql, row, at);
+    await storeResult(sql, row, JSON.stringify(hash));
+    return null;
+  }
+  const first = ((await findDone(sql, row))?.result ?? hash) as string;
+  return { result: resultOf({ key, request: hash }, { ...earlier, request: first }) };
 }

@@ -34,7 +34,10 @@ export interface Transaction<Db = unknown> extends Sql {
   readonly db: Db;
   /** Publishes an event after the commit. Invalid data makes the transaction fail. */
   publish<Input>(event: EventType<Input, unknown>, data: NoInfer<Input>): void;
-  /** Starts a run of a flow after the commit, unless a run with this id exists. */
+  /**
+   * Starts a run of a flow after the commit, unless a run with this id exists. If that run has
+   * another input, `onError` gets ERR_IDEMPOTENCY_MISMATCH.
+   */
   start<Input>(flow: StartableFlow<Input>, id: string, input: NoInfer<Input>): void;
   /**
    * Sends a message to a run after the commit. If the run has finished, `onError` gets

@@ -239,7 +239,8 @@ export const OF_KIT: readonly Race[] = [
   {
     sample: ['docs/workflows/events.md', 'idempotency-key'],
     tables: 'create table orders (id text, total int)',
-    before: `const id = '42', total = 900, request = { headers: { 'idempotency-key': 'click' } };
+    before: `const id = '42', total = 900, customer = 'ann';
+      const request = { headers: { 'idempotency-key': 'click' }, body: { id, total } };
       const placed = z.object({ order: z.string(), total: z.int() });
       const orderEvents = topic('orders', { placed }, { key: 'order' });
       const orders = service('orders', { publishes: [orderEvents] });
@@ -249,7 +250,7 @@ export const OF_KIT: readonly Race[] = [
     after: SETTLE,
     state: "column('select id from orders')",
     expected: { effects: ['charged', 'placed'], state: ['42'] },
-    defect: [/once: .*\]/u, ''],
+    defect: ['once: { key, request: request.body }', ''],
   },
   {
     sample: ['docs/workflows/events.md', 'billing.on('],

@@ -15,7 +15,7 @@ const events = topic(
   { key: 'order' },
 );
 const database = new DatabaseSync('orders.db');
-const orders = service('orders', { db: sqlite(database), publishes: [events] });
+const orders = service('orders', { cluster: 'own', db: sqlite(database), publishes: [events] });
 const checkout = orders.flow('checkout', async (run, total: number) => {
   const charged = await run.step('charge', () => total);
   return { charged, parcel: (await run.waitFor('packed'))?.data };

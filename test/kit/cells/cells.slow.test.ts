@@ -99,7 +99,7 @@ test('a strict schedule starts a run again that another cell has lost, and not a
   const start = () =>
     cluster.startProcess(
       async (options) => {
-        const reports = service('reports', { ...options, strict: true });
+        const reports = service('reports', options);
         const report = async (run: Run): Promise<void> => {
           calls++;
           await run.sleep('5s');

@@ -66,7 +66,8 @@ describe.each([
     await shop.cluster.advance('12s');
     const billing = await shop.startBilling({ ...moved, ...database });
     const ids = [...KEYS, keyIn(0, 'new'), keyIn(1, 'new')];
-    for (const id of ids) expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, false))).toBe(21);
+    for (const id of ids)
+      expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, KEYS.includes(id)))).toBe(21);
     await shop.untilBilled(4);
     await shop.cluster.advance(1000);
     expect(shop.charged.toSorted()).toEqual(ids.toSorted());
@@ -184,7 +185,7 @@ test('a move continues after crashes at all of its steps', async () => {
   await shop.publish(app, KEYS, 2);
   await shop.startBilling();
   await shop.untilBilled(4);
-  for (const id of KEYS) expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, false))).toBe(21);
+  for (const id of KEYS) expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, true))).toBe(21);
   expect(shop.charged).toHaveLength(2);
   expect(shop.billed.toSorted()).toEqual(KEYS.flatMap((key) => [`${key}:1`, `${key}:2`]).toSorted());
 });

@@ -189,8 +189,11 @@ test('runs whose replay stands still take no slot', async () => {
   await startAll(app, idsOf(10));
   await cluster.advance(800);
   isSkipped = true;
-  await outcomesOf(app, idsOf(10), 15_000);
-  expect([bank.calls.length, bank.most]).toEqual([10, 1]);
+  // Each replay stands still for 10 s, so one after the other they would take 100 s.
+  await cluster.advance(15_000);
+  const runs = await app.run((orders) => Promise.all(idsOf(10).map((id) => orders.run(PAY, id))));
+  expect(runs.map((run) => run?.state)).toEqual(Array(10).fill('held'));
+  expect(bank.calls).toEqual([]);
 });
 
 test('the runs that wait beyond the memory for them are replayed when they continue', async () => {
@@ -228,7 +231,7 @@ test('a run whose call of a provider has timed out can be evicted during its bac
   cluster.serve('bank.example', () => new Promise(() => undefined));
   const work: Work = (run, { orders }) => {
     const provider = orders.httpClient(`bank-${++loads}`, { url: 'https://bank.example' });
-    return run.step('charge', () => provider.post('/charges'), { timeout: '1s', attempts: 3 });
+    return run.step('charge', () => provider.post('/charges'), { timeout: '1s', attempts: 3, optional: true });
   };
   expect(await outcomesOf(await start(work, {}, 0), ['1'])).toEqual([expect.stringContaining('timeout of 1000 ms')]);
   expect(loads).toBe(3);

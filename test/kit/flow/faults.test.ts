@@ -123,7 +123,7 @@ test('a replay has the same winner of a race', async () => {
   expect(await cluster.run(caller.flows.execute('pay', ID, undefined))).toBe('fast');
 });
 
-test('a new version may add, remove and reorder steps if it says so; an old one leaves unknown flows alone', async () => {
+test('a new version may add and remove steps if it says so; an old one leaves unknown flows alone', async () => {
   const first = await owner(charges('a', 'b', 'c'));
   first.onArrival = () => {
     if (bank.requests === 3) first.die();
@@ -134,12 +134,12 @@ test('a new version may add, remove and reorder steps if it says so; an old one 
   await cluster.advance(1000);
   expect(bank.requests).toBe(3);
   const work: FlowFunction<unknown, unknown> = async (run) => [
-    await run.step('b', ({ key }) => bank.book(key, 2)),
-    await run.step('new', ({ key }) => bank.book(key, 2), { added: 'run' }),
     await run.step('a', ({ key }) => bank.book(key, 2)),
+    await run.step('new', ({ key }) => bank.book(key, 2), { added: 'run' }),
+    await run.step('b', ({ key }) => bank.book(key, 2)),
   ];
   await owner((flows) => void flows.declare('pay', work, { removed: ['c'] }), { again: true });
-  expect(await cluster.run(caller.flows.execute('pay', ID, undefined))).toEqual([2, 2, 1]);
+  expect(await cluster.run(caller.flows.execute('pay', ID, undefined))).toEqual([1, 2, 2]);
   expect(bank.requests).toBe(4);
 });
 

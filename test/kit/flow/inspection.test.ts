@@ -39,6 +39,7 @@ test('unfinished runs are listed with their place, the stuck ones first', async 
       undo: () => {
         throw new Error('the bank is closed');
       },
+      undoRetryFor: '1d',
     });
     throw new Error('not packed');
   });
@@ -63,8 +64,10 @@ test('unfinished runs are listed with their place, the stuck ones first', async 
   await cluster.advance(100);
 
   const { runs, hasMore } = await list(10);
+  const reason =
+    'the undo of charge fails: the bank is closed. Fix the cause, or use kvorum kit settle and undo it by hand';
   expect(hasMore).toBe(false);
-  expect(runs[0]).toMatchObject({ id: '7', state: 'stuck', reason: 'the undo of charge fails: the bank is closed' });
+  expect(runs[0]).toMatchObject({ id: '7', state: 'stuck', reason });
   const placeOf = ({ flow, id, state, messages, lastStep }: RunInfo): string =>
     [flow, id, state, ...messages, lastStep].join(' ');
   expect(runs.slice(1).map(placeOf).toSorted()).toEqual([
@@ -89,7 +92,7 @@ test('unfinished runs are listed with their place, the stuck ones first', async 
   ).split('\n');
   expect(lines).toEqual([
     'FLOW      ID  STATE    AT               FOR  AGE  DUE                       REASON',
-    'refund    7   stuck    after charge     2h   2h   -                         the undo of charge fails: the bank is closed',
+    `refund    7   stuck    after charge     2h   2h   -                         ${reason}`,
     'checkout  1   waiting  wait for packed  1h   2h   2026-01-03T00:00:00.000Z  -',
     '',
   ]);

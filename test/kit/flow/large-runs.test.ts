@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import type { Flows } from '../../../src/kit/flow/flows.ts';
-import type { JournalEntry } from '../../../src/kit/flow/records.ts';
+import type { JournalEntry } from '../../../src/kit/flow/journal-entry.ts';
 import { Journal } from '../../../src/kit/flow/run/journal/journal.ts';
 import { FlowWorld } from './flow-world.ts';
 

@@ -65,7 +65,7 @@ export class LedgerWorld {
 
   async up(
     code: Code,
-    options: Pick<ServiceOptions, 'keepRuns' | 'db' | 'strict' | 'onBug'> & {
+    options: Pick<ServiceOptions, 'keepRuns' | 'db'> & {
       readonly maxIdleBytes?: number | undefined;
     } = {},
   ): Promise<void> {

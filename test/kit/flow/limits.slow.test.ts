@@ -49,11 +49,11 @@ test('a run continues as new with an empty journal, and keeps its messages', asy
   await start();
   await cluster.run(orders.startRun(count, 'a', 1));
   for (const number of [2, 3, 0]) await cluster.run(orders.send(count, 'a', 'number', number));
-  expect(await cluster.run(orders.execute(count, 'a', 0))).toBe(6);
+  expect(await cluster.run(orders.execute(count, 'a', 1))).toBe(6);
   expect(keys.size).toBe(3);
 });
 
-test('a run with too many steps, or with a name used twice, fails and says what to do', async () => {
+test('a run that exceeds a limit, or uses a name twice, says what to do', async () => {
   const many = orders.flow('many', async (run) => {
     await Promise.all(Array.from({ length: 1001 }, (_, i) => run.step(`step-${i}`, () => i)));
   });
@@ -68,11 +68,21 @@ test('a run with too many steps, or with a name used twice, fails and says what 
   });
   await start();
   for (let i = 0; i < 3; i++) await cluster.run(orders.send(messages, '1', 'item', 'x'.repeat(400_000)));
-  for (const flow of [many, large, messages]) {
+  for (const flow of [large, messages]) {
     const failure = await failureOf(orders.execute(flow, '1'));
     expect(failure).toMatchObject({ code: 'ERR_TOO_LARGE', message: expect.stringContaining('continueAsNew') });
   }
-  expect(await failureOf(orders.execute(twice, '1'))).toMatchObject({ message: expect.stringContaining('item') });
+  for (const [flow, advice] of [
+    [many, 'continueAsNew'],
+    [twice, 'the name item before'],
+  ] as const) {
+    await cluster.run(orders.startRun(flow, '1'));
+    await cluster.advance('5s');
+    expect(await cluster.run(orders.run(flow, '1'))).toMatchObject({
+      state: 'held',
+      reason: expect.stringContaining(advice),
+    });
+  }
 });
 
 test.each([[10n], [() => 1], ['x'.repeat(1024 * 1024)]])('an input that cannot be stored is refused', async (input) => {

@@ -1,4 +1,4 @@
-/** Loops of `oneAtATime` go from a release to this code, and back. */
+/** Loops of `oneAtATime` go from the last release to this code, and back. */
 import { expect, onTestFinished, test } from 'vitest';
 
 import { repairAcceptedRun } from '../../../src/kit/flow/loops/queued-runs.ts';
@@ -10,12 +10,10 @@ import { history, LAST_RELEASE, releasedVersion } from '../../support/processes/
 import { kitEnvironment } from '../sim.ts';
 import { releasedKit } from './generated/released-kit.ts';
 
-/** Its idle loops have no timer, and its loops drop the request of a restarted run for a turn. */
-const WITHOUT_TURNS = '4ff985d';
 const PAYOUT: kit.Flow<string | null, void> = { name: 'payout' };
 
-async function startShop(release: string) {
-  const released = releasedVersion(release);
+async function startShop() {
+  const released = releasedVersion(LAST_RELEASE.commit);
   onTestFinished(() => released.remove());
   const oldKit = await releasedKit(released);
   const cluster = await simCluster({ seed: 7, nodes: 1 });
@@ -51,42 +49,10 @@ async function startShop(release: string) {
 }
 
 test(
-  '0.4.0 continues the loops of this code, and leaves a restarted run waiting for its turn',
-  { ...needs(history(WITHOUT_TURNS)), timeout: 120_000 },
-  async () => {
-    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(WITHOUT_TURNS);
-    await deploy(oldKit);
-    await add('idle', 'paid before');
-    await end('paid before');
-    for (const id of ['1', '2', '3']) await add('busy', id);
-    await end('1', 'refused');
-    await deploy(kit);
-    expect(await app().run(({ shop, payouts }) => shop.run(payouts, 'idle'))).toBeNull();
-    await app().run(({ shop }) => shop.restart(PAYOUT, '1'));
-    await cluster.skip('2d');
-    await cluster.advance('5s');
-    await add('idle', 'paid before');
-    await cluster.advance('5s');
-
-    await deploy(oldKit);
-    await add('idle', 'paid later');
-    await cluster.skip('1h');
-    for (const id of ['paid later', '2', '3']) await end(id);
-    expect(begun).toEqual(['paid before', '1', '2', 'paid later', '3']);
-    expect(await app().run(({ shop }) => shop.run(PAYOUT, '1'))).toMatchObject({ state: 'held' });
-
-    await deploy(kit);
-    await cluster.advance('5s');
-    await end('1');
-    expect([begun.slice(5), await openKeys()]).toEqual([['1'], 0]);
-  },
-);
-
-test(
   'queues that the last release or this code has filled drain in order after a deploy of the other, without cancelled runs',
   { ...needs(history(LAST_RELEASE.commit)), timeout: 120_000 },
   async () => {
-    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop(LAST_RELEASE.commit);
+    const { oldKit, cluster, begun, app, deploy, add, end, openKeys } = await startShop();
     const cancel = (id: string) => app().run(({ shop }) => shop.cancel(PAYOUT, id));
     await deploy(oldKit);
     for (const id of ['1', '2', '3']) await add('busy', id);
@@ -117,7 +83,7 @@ test(
   'the last release and this code find, cancel, restart and execute the runs with large inputs that the other has queued',
   { ...needs(history(LAST_RELEASE.commit)), timeout: 120_000 },
   async () => {
-    const { oldKit, begun, app, deploy, end, openKeys } = await startShop(LAST_RELEASE.commit);
+    const { oldKit, begun, app, deploy, end, openKeys } = await startShop();
     const inputOf = (id: string): string => id.padEnd(2000, '.');
     const add = (id: string, input = inputOf(id)) =>
       app().run(({ shop, payouts }) => payouts.add(shop, 'busy', id, input));

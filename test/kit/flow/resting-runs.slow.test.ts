@@ -71,7 +71,7 @@ test.each([undefined, 1])(
       await world.call(({ orders, flow }) => orders.send(flow, ID, 'packed', data));
       await world.cluster.advance('1s');
     };
-    await world.up(code, { onBug: 'hold', maxIdleBytes });
+    await world.up(code, { maxIdleBytes });
     await world.start();
     const wait = (await world.order()).steps.at(-1);
     for (const data of [4711, 4712]) {

@@ -232,7 +232,7 @@ test('an older version leaves the events of a new handler to the newer version',
   expect(errors).toEqual([]);
 });
 
-test('a newer version skips the events of a handler that was removed', async () => {
+test('the events of a removed handler block their keys until an operator drops them', async () => {
   const handled: string[] = [];
   const handler = (event: string, key: string): void => void handled.push(`${event} ${key}`);
   const old = await startVersion(['placed', 'paid'], handler);
@@ -244,24 +244,10 @@ test('a newer version skips the events of a handler that was removed', async () 
   }
   await cluster.advance(2000);
   await cluster.run(old.close());
+  await cluster.run(publisher.publish(orderEvents.paid, ...ORDERS.map((order) => ({ order, n: 2 }))));
   await cluster.advance(10_000);
-  expect(handled.filter((event) => event.startsWith('placed'))).toHaveLength(20);
-  expect(await cluster.run(listParked(cluster.client(), 'billing'))).toEqual([]);
-});
-
-test('an older instance that restarts does not bring back a handler that was removed', async () => {
-  const handled: string[] = [];
-  const handler = (event: string, key: string): void => void handled.push(`${event} ${key}`);
-  const old = [await startVersion(['placed', 'paid'], handler), await startVersion(['placed', 'paid'], handler)];
-  await startVersion(['placed'], handler);
-  await cluster.run(old.pop()!.close());
-  old.push(await startVersion(['placed', 'paid'], handler));
-  await cluster.advance(10_000);
-  for (const type of [orderEvents.paid, orderEvents.placed]) {
-    await cluster.run(publisher.publish(type, ...ORDERS.map((order) => ({ order, n: 1 }))));
-  }
-  await cluster.advance(2000);
-  for (const service of old) await cluster.run(service.close());
+  expect(await cluster.run(listParked(cluster.client(), 'billing'))).toHaveLength(20);
+  await cluster.run(dropEvents(cluster.client(), { service: 'billing', topic: 'orders', event: 'paid' }, 10_000));
   await cluster.advance(10_000);
   expect(handled.filter((event) => event.startsWith('placed'))).toHaveLength(20);
   expect(await cluster.run(listParked(cluster.client(), 'billing'))).toEqual([]);
@@ -342,9 +328,7 @@ test.each(['with', 'without'])(
     request.mockRestore();
     expect(await cluster.run(dropped)).toEqual({ requested: 20, dropped: 20 });
     expect(handled.toSorted()).toEqual(ORDERS.toSorted());
-    // The last event of each key, after one with another name.
-    expect(await cluster.run(drop())).toEqual({ requested: 20, dropped: 20 });
-    await cluster.advance(10_000);
+    // That includes the last event of each key, after one with another name.
     expect(await cluster.run(drop())).toEqual({ requested: 0, dropped: 0 });
     connection.close();
   },

@@ -2,6 +2,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { expect, test } from 'vitest';
 
 import { service, sqlite, topic } from '../../../src/kit/index.ts';
+import { OUTBOX_RETENTION_MS } from '../../../src/kit/tx/cleaner.ts';
+import { resolveBackup, type BackupPlan } from '../../../src/node/options/backup-options.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { kitEnvironment, simService } from '../sim.ts';
 import { publishedData } from '../topic/published.ts';
@@ -53,4 +55,9 @@ test.each([
 
 test('the retention of the outbox is a duration', () => {
   expect(() => service('orders', { outboxRetention: 'two days' })).toThrow('outboxRetention must be a duration');
+});
+
+test('by default, the outbox lasts longer than the backups reach back', () => {
+  const { everyMs, keep } = resolveBackup({ backup: { to: 's3://backups/shop' } }, 'data') as BackupPlan;
+  expect(OUTBOX_RETENTION_MS).toBeGreaterThan((keep + 1) * everyMs);
 });

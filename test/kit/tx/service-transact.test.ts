@@ -61,10 +61,10 @@ test('a producer starts a run and sends its messages in order, early ones includ
       for (const n of numbers) tx.send(collect, 'a', 'item', n);
     });
     await shop.transact((tx) => {
-      tx.start(collect, 'a', 'again');
+      tx.start(collect, 'a', { n: 1 });
       tx.send(collect, 'a', 'item', 'last');
     });
-    return await shop.execute(collect, 'a', null);
+    return await shop.execute(collect, 'a');
   });
   expect([result, errors]).toEqual([[{ n: 1 }, 'early', ...numbers], []]);
 });
@@ -127,14 +127,14 @@ test('a start or a message for a finished run is reported once, and the writes a
     await shop.send(collect, 'a', 'item', 'last');
     await shop.execute(collect, 'a', 'first');
     const late = (tx: ServiceTransaction): Promise<number> => {
-      tx.start(collect, 'a', 'second');
+      tx.start(collect, 'a', 'first');
       tx.send(collect, 'a', 'item', 1);
       return add(tx);
     };
     return [
       await shop.transact(late, { once: 'k' }),
       await shop.transact(late, { once: 'k' }),
-      await shop.execute(collect, 'a', null),
+      await shop.execute(collect, 'a'),
     ];
   });
   expect(results).toEqual([1, 1, ['first']]);
@@ -186,8 +186,8 @@ test.each([
   ['its function', 'failed'],
   ['the step afterwards', 'stuck'],
   ['a second transaction', 'stuck'],
-])('in a strict step with the key as once, an error of %s leaves the run %s', async (thrower, state) => {
-  const { cluster, start } = await open({ strict: true });
+])('in a step with the key as once, an error of %s leaves the run %s', async (thrower, state) => {
+  const { cluster, start } = await open();
   const pay: Flow<null, void> = { name: 'pay' };
   const app = await start((shop) =>
     shop.flow(pay, (run) =>

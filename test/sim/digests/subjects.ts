@@ -17,30 +17,26 @@ export interface Subject {
 /** Cases of a world. Any twelve seeds in a row have all kinds of worlds. */
 const CASES = 200;
 
-function flows(strict: boolean | 'exact'): Subject {
+function flows(): Subject {
   const play: Subject['play'] = async (seed, log) => {
-    const { faults } = await playWorld(planWorld(seed, CASES, false, strict), { log });
+    const { faults } = await playWorld(planWorld(seed, CASES, false), { log });
     return [...faults.values()].flat();
   };
   return { seeds: 24, play };
 }
 
-function races(strict: boolean | 'exact'): Subject {
+function races(): Subject {
   const play: Subject['play'] = async (seed, note) => {
-    const verdicts = await playRaces(planRaces(seed, CASES, { strict }), { log: (id, line) => note(`${id}: ${line}`) });
+    const verdicts = await playRaces(planRaces(seed, CASES), { log: (id, line) => note(`${id}: ${line}`) });
     return verdicts.flatMap(({ faults }) => faults);
   };
   return { seeds: 12, play };
 }
 
 export const SUBJECTS: Readonly<Record<string, Subject>> = {
-  flows: flows(false),
-  'strict-flows': flows(true),
-  'exact-flows': flows('exact'),
-  races: races(false),
-  'strict-races': races(true),
-  'exact-races': races('exact'),
-  loops: { seeds: 6, play: async (seed, log) => (await playLoops(seed, { isStrict: seed % 2 === 0, log })).faults },
+  flows: flows(),
+  races: races(),
+  loops: { seeds: 6, play: async (seed, log) => (await playLoops(seed, { log })).faults },
   transact: { seeds: 200, play: (seed, note) => GENERATORS.transact(seed, note) },
   owners: { seeds: 200, play: (seed, note) => GENERATORS.owners(seed, note) },
 };

@@ -40,7 +40,7 @@ interface Drill {
   /** All nodes are killed with the worker, and their disks are deleted. */
   readonly restores?: true;
   readonly keepRuns?: string;
-  /** The service is strict, and each copy takes over a second from the snapshot to the restore. */
+  /** Each copy takes over a second from the snapshot to the restore. */
   readonly isSlow?: true;
 }
 
@@ -111,14 +111,7 @@ async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): P
     console.log((await promisify(execFile)(process.execPath, [first!.entry, ...args], { env })).stdout.trim());
   };
   const startWorker = (): ChildProcess => {
-    const args = [
-      import.meta.filename,
-      'work',
-      urls.join(','),
-      server.url,
-      file,
-      JSON.stringify({ keepRuns, strict: isSlow }),
-    ];
+    const args = [import.meta.filename, 'work', urls.join(','), server.url, file, JSON.stringify({ keepRuns })];
     const worker = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit', 'ipc'] });
     const exited = once(worker, 'exit');
     stack.defer(async () => {

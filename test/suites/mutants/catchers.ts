@@ -144,8 +144,7 @@ const flowSearch = (name: string, options: string): Catcher => ({
 });
 
 const generatedFlows = [
-  flowSearch('generated races', '--races --cases 1000 --seed 5'),
-  flowSearch('generated exact races', '--races --exact --cases 2000 --world 1000 --seed 5'),
+  flowSearch('generated races', '--races --cases 2000 --world 1000 --seed 5'),
   // Four seeds in a row have all kinds of worlds.
   flowSearch('generated flows', '--cases 4000 --world 1000 --seed 4'),
 ];

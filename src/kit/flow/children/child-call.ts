@@ -2,9 +2,11 @@
 import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
-import { asJson, bytesOf, type ChildOutcome, type JournalEntry, type StoredValue } from '../records.ts';
+import type { JournalEntry } from '../journal-entry.ts';
+import { asJson, bytesOf, type ChildOutcome, type StoredValue } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import { valueOf } from '../run/calls/call-results.ts';
+import { Misuse } from '../run/calls/misuse.ts';
 import type { ChildUndoAttempt, StepChanges } from '../types.ts';
 import { MAX_CHILD_BYTES, MAX_CHILDREN, type ChildSlot } from './child-keys.ts';
 
@@ -15,6 +17,9 @@ export interface ChildCall extends StepChanges {
   /** Copies of the arguments. */
   readonly children: readonly ChildSlot[];
   readonly isSingle: boolean;
+  /** Version of the flow, unless the parent has only its contract. */
+  readonly version: number | undefined;
+  readonly undoRetryForMs: number | undefined;
   readonly undo: ((attempt: ChildUndoAttempt) => unknown) | undefined;
 }
 
@@ -23,7 +28,7 @@ export function checkChildren(name: string, list: unknown): readonly ChildSlot[]
   if (!Array.isArray(list)) throw invalidOption('children', `of ${name} must be an array of { id, input }`);
   checkChildCount(list.length);
   const ids = new Set<string>();
-  return Array.from(list as readonly (ChildSlot | null)[], (child) => {
+  return Array.from(list as readonly (Omit<ChildSlot, 'version'> | null)[], (child) => {
     const id = checkPart('id of a child', child?.id);
     checkOptions('a child', child!, { id: true, input: true });
     if (ids.has(id)) throw invalidOption('children', `of ${name} have the id ${id} twice`);
@@ -34,13 +39,13 @@ export function checkChildren(name: string, list: unknown): readonly ChildSlot[]
   });
 }
 
-/** `count`: children of all calls of `run.children` in a run. Throws ERR_TOO_LARGE. */
+/** `count`: children of all calls of `run.children` in a run. */
 export function checkChildCount(count: number): void {
   if (count <= MAX_CHILDREN) return;
   const message =
     `the run would have ${count} children, and the limit is ${MAX_CHILDREN}: ` +
     'continue with run.continueAsNew(state), or let children have children';
-  throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_CHILDREN } });
+  throw new Misuse(message);
 }
 
 /** Throws ERR_TOO_LARGE for an input or result that `run.children` does not permit. */
@@ -79,5 +84,5 @@ export function settledOf(outcomes: readonly ChildOutcome[]): PromiseSettledResu
 
 /** Returns the result of a child, or throws its error. */
 export function valueOfChild({ id, ...outcome }: ChildOutcome): unknown {
-  return valueOf(encodeURIComponent(id), { type: 'child', ...outcome });
+  return valueOf(encodeURIComponent(id), outcome);
 }

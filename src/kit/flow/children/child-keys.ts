@@ -10,6 +10,8 @@
 export interface ChildSlot {
   readonly id: string;
   readonly input?: unknown;
+  /** Version of the flow for which `input` was made. A deploy can change it within one call. */
+  readonly version?: number | undefined;
 }
 
 /** Number of children that a run may start with `run.children`. A replay reads their outcomes. */

@@ -170,16 +170,29 @@ export async function deliverOutcome(
   own: KitContext,
   { flow, id, call, index }: ParentLink,
   childId: string,
-  end: Pick<FinishedRun, 'result' | 'lost' | 'error' | 'errorForParent'>,
+  end: Pick<FinishedRun, 'result' | 'lost' | 'error' | 'errorForParent' | 'isIrreversible' | 'lastingSteps'>,
   signal: AbortSignal,
 ): Promise<void> {
-  const { result, lost, error }: typeof end = end.errorForParent === undefined ? end : { error: end.errorForParent };
+  const {
+    result,
+    lost,
+    error,
+    isIrreversible,
+    lastingSteps = [],
+  }: typeof end = end.errorForParent === undefined ? end : { error: end.errorForParent };
   const cell = contextOf(own, id);
   const { client, keys } = cell;
   const callKeys = new CallKeys(keys.run(flow, id), call);
   const [slot, outcomeKey] = [callKeys.slot(index ?? 0), callKeys.outcome(index ?? 0)];
   const isSingle = index === undefined;
-  const outcome = { id: childId, result, lost, error: isSingle || error === undefined ? error : fitted(error) };
+  const outcome = {
+    id: childId,
+    result,
+    lost,
+    isIrreversible,
+    ...(lastingSteps.length > 0 && { isLasting: true }),
+    error: isSingle || error === undefined ? error : fitted(error),
+  };
   const timer = keys.timer(NOW, flow, id, `${CHILD_CAUSE}${call}-${index ?? 0}`);
   const wake = [putText(callKeys.signal, ''), putText(timer, '')];
   const then = [del(slot), putText(outcomeKey, JSON.stringify(outcome)), ...(isSingle ? wake : [])];
@@ -223,7 +236,7 @@ function startOperations(context: KitContext, child: ChildStart): readonly Opera
     // After a restore, another run of the loop may start the child, with the same idempotency keys.
     run: childRunId(child.isOfLoop ? joined(parent.flow, parent.id) : parent.call, id),
     format: RUN_FORMAT,
-    ...startFields(),
+    ...startFields(child.version),
     input,
     at: Math.floor(environment.wallNow()),
     parent,

@@ -23,7 +23,8 @@ import { traceOf } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
 import { ensureChildOfLoop } from '../loops/loop-children.ts';
-import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
+import type { ChildEntry } from '../journal-entry.ts';
+import type { ChildOutcome, ChildrenState } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
 import type { Journal } from '../run/journal/journal.ts';
@@ -165,8 +166,8 @@ export class RunChildren {
     return await this.#advanceDue(calls);
   }
 
-  /** Puts a new call into the journal. `id`: see `ChildrenState.call`. Throws ERR_TOO_LARGE. */
-  begin(name: string, id: string, { flow, children, isSingle, undo }: ChildCall, fields: JournalEntry): void {
+  /** Puts a new call into the journal. `id`: see `ChildrenState.call`. */
+  begin(name: string, id: string, { flow, children, isSingle, undo }: ChildCall, fields: ChildEntry): void {
     const { journal } = this.#run;
     const count = children.length;
     if (!isSingle) {
@@ -200,7 +201,7 @@ export class RunChildren {
     // Code without the call may have closed it before all its children had started.
     const { succeeded, failed: _, ...state } = this.#stateOf(call);
     runInvariant(children.length === state.count, 'a call of children has the children of its entry');
-    if (succeeded !== undefined) journal.set(name, { ...journal.entries.get(name)!, children: state });
+    if (succeeded !== undefined) journal.set(name, { ...(journal.entries.get(name) as ChildEntry), children: state });
     return new Promise((resolve) => (call.asked = { children, resolve }));
   }
 
@@ -263,7 +264,7 @@ export class RunChildren {
     const children = { ...this.#stateOf(call), ...change };
     const { swept, slotted, count } = children;
     runInvariant(swept <= slotted && slotted <= count, 'a call of children has swept <= slotted <= count');
-    journal.set(call.name, { ...journal.entries.get(call.name)!, children });
+    journal.set(call.name, { ...(journal.entries.get(call.name) as ChildEntry), children });
   }
 
   #needsSlots(call: OpenCall): boolean {
@@ -344,7 +345,13 @@ export class RunChildren {
     const span = { start: call.keys.slot(call.cursor), end: call.keys.slot(slotted), limit: BATCH };
     const { entries, nextCursor } = await context.client.list({ ...span, signal: shard.signal });
     const mayRepeat = run.mayBeRestored || call.isCheck;
-    const common = { flow, isCancelled, mayRepeat, isOfLoop: run.flow.isLoop, trace: traceOf(run.journal.record) };
+    const common = {
+      flow,
+      isCancelled,
+      mayRepeat,
+      isOfLoop: run.flow.isLoop,
+      trace: traceOf(run.journal.record),
+    };
     const link = { flow: run.flow.name, id: run.id, run: run.journal.record.run, call: id };
     const children = entries.map(({ key, value }): ChildStart => {
       const parent = isSingle === true ? link : { ...link, index: indexOfKey(key) };
@@ -434,11 +441,16 @@ export class RunChildren {
     const succeeded = outcomes.length - failed.length;
     const shown = new Set([...failed.slice(0, SHOWN_CHILDREN), ...outcomes.slice(0, SHOWN_CHILDREN)]);
     const ids = [...shown].slice(0, SHOWN_CHILDREN).map(({ id }) => id);
-    const { undo, ...entry } = journal.entries.get(call.name)!;
+    const { undo, ...entry } = journal.entries.get(call.name) as ChildEntry;
+    // The undo of the call reverses only the children that have succeeded. A loop has no undos.
+    const isFinal = ({ isIrreversible, error }: ChildOutcome): boolean =>
+      isIrreversible === true && (error !== undefined || undo === undefined);
     journal.set(call.name, {
       ...entry,
       end: this.#run.now(),
       ...(undo !== undefined && succeeded > 0 && { undo }),
+      ...(!this.#run.flow.isLoop && outcomes.some(isFinal) && { isIrreversible: true }),
+      ...(outcomes.some(({ isLasting }) => isLasting) && { hasLastingChild: true }),
       children: { ...entry.children!, ids, succeeded, failed: failed.length },
     });
     this.#calls.delete(call.name);

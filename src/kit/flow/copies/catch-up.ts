@@ -22,7 +22,7 @@ import { isAhead, isCopyOfRound } from './version-stamp.ts';
 
 /**
  * Resolves with false if a copy was put back, so that the journal has to be read again, or if the
- * owner stops before a strict run has its copy.
+ * owner stops before the run has its copy.
  * `hadOtherOwner`: another owner may have written the journal, so the copies have to be read.
  * Rejects if they have to be read and the database does not answer.
  */

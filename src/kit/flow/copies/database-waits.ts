@@ -1,5 +1,5 @@
 /**
- * DatabaseWaits has the runs of a strict service that wait for a commit of the database. A wait has
+ * DatabaseWaits has the runs that wait for a commit of the database. A wait has
  * no time limit, but must not hold up a handoff: the next owner copies the run before it acts.
  */
 import type { KitContext } from '../../types.ts';
@@ -18,6 +18,7 @@ interface Wait {
   readonly since: number;
   readonly stop: AbortSignal;
   readonly end: (isStored: boolean) => void;
+  readonly onLate: (() => void) | undefined;
   isReported: boolean;
 }
 
@@ -30,14 +31,17 @@ export class DatabaseWaits {
     this.#context = context;
   }
 
-  /** Resolves like `storing`, which never rejects, or with false soon after `stop` has aborted. */
-  until(name: RunName, storing: Promise<boolean>, stop: AbortSignal): Promise<boolean> {
+  /**
+   * Resolves like `storing`, which never rejects, or with false soon after `stop` has aborted.
+   * `onLate` is called once if that takes longer than `WAIT_MS`.
+   */
+  until(name: RunName, storing: Promise<boolean>, stop: AbortSignal, onLate?: () => void): Promise<boolean> {
     return new Promise((resolve) => {
       const end = (isStored: boolean): void => {
         this.#waits.delete(wait);
         resolve(isStored);
       };
-      const wait: Wait = { name, since: this.#context.environment.now(), stop, end, isReported: false };
+      const wait: Wait = { name, since: this.#context.environment.now(), stop, end, onLate, isReported: false };
       this.#waits.add(wait);
       void storing.then(end);
       this.#lookLater();
@@ -54,7 +58,10 @@ export class DatabaseWaits {
     const now = this.#context.environment.now();
     for (const wait of this.#waits) {
       if (now - wait.since < WAIT_MS) break;
-      if (!wait.isReported) reportDoubt(this.#context, 'late_copy', wait.name);
+      if (!wait.isReported) {
+        reportDoubt(this.#context, 'late_copy', wait.name);
+        wait.onLate?.();
+      }
       wait.isReported = true;
       if (wait.stop.aborted && now - wait.since >= STOP_MS) wait.end(false);
     }

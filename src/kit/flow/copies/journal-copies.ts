@@ -7,12 +7,9 @@
  * run would time out and refund that order. So a run acts on a commit only when the database has a
  * copy of it, and put-back.ts returns the copies to a restored cluster.
  *
- * The runs of an instance share one statement at a time. An outage of the database must not stop
- * them: if a statement fails, or a change has waited for `WAIT_MS`, the copies are "behind". Runs
- * then continue without waiting, and their changes become the backlog. For the backlog, each
- * journal is later read from the cluster and copied whole.
- *
- * The runs of a strict service wait for as long as it takes: see `mayAct`.
+ * The runs of an instance share one statement at a time, and wait for it for as long as it takes.
+ * If a statement fails, the copies are "behind", and the changes become the backlog. To bound the
+ * memory, each journal of the backlog is later read from the cluster and copied whole.
  *
  * Invariant: a copy is a state that its journal has had, never a state with a commit left out.
  */
@@ -25,7 +22,6 @@ import type { Database, Sql } from '../../database/types.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import { reportDoubt } from '../doubts.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { refusalOf, withLockTimeout } from '../record/runs-table.ts';
 import { storedMessage } from '../stored-error.ts';
@@ -75,8 +71,6 @@ const MAX_WHOLE_RUNS = 64;
  * bound the memory in an outage. `dropOldCopies` and `dropEnded` delete those copies later.
  */
 const MAX_QUEUED = 100_000;
-/** Like `MAX_WHOLE_RUNS`, if runs wait for the statement: the backlog must not slow them down. */
-const MAX_ADDED_RUNS = 8;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
 /** Longest wait of a statement for a locked table while the copies are behind. */
@@ -95,10 +89,10 @@ export class JournalCopies {
   /** Pending writes that no statement has taken yet, by flow and id, the oldest first. */
   readonly #queued = new Map<string, PendingWrite>();
   /**
-   * Keys of the pending writes for which a run may be waiting → time of their arrival. The other
-   * keys of `#queued` are the backlog.
+   * Keys of the pending writes that have come while the copies were not behind. The other keys of
+   * `#queued` are the backlog.
    */
-  readonly #arrivals = new Map<string, number>();
+  readonly #arrivals = new Set<string>();
   /** Pending writes of the running statement. */
   #sent: readonly PendingWrite[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
@@ -109,7 +103,7 @@ export class JournalCopies {
   /** Resolves at the end of the next statement. Null unless a run waits for the backlog. */
   #nextStatement: PromiseWithResolvers<void> | null = null;
   #isWriting = false;
-  /** The last statement has failed, or is late. */
+  /** The last statement has failed. */
   #isBehind = false;
   #isTableRefused = false;
 
@@ -132,7 +126,7 @@ export class JournalCopies {
     this.#report = report;
   }
 
-  /** Number of runs that have gone on although the database lacks their last commits. */
+  /** Number of runs whose last commits the database has failed to store. */
   get uncopied(): number {
     const late = [...(this.#isBehind ? this.#sent : []), ...this.#queued.values()].filter(
       ({ commit }) => commit !== null && (this.#isBehind || commit.parts === null),
@@ -145,9 +139,8 @@ export class JournalCopies {
    * for it, so that the next writes of these runs can share a commit.
    */
   get pending(): Promise<unknown> | null {
-    const { environment, isStrict } = this.#context;
     if (this.#isBehind || this.#lastAwaited === null) return null;
-    return isStrict === true ? within(environment, WAIT_MS, this.#lastAwaited) : this.#lastAwaited;
+    return within(this.#context.environment, WAIT_MS, this.#lastAwaited);
   }
 
   /** Notes that a run has its commit in the cluster, and waits only for this result of `change`. */
@@ -186,7 +179,7 @@ export class JournalCopies {
       write.copied.resolve(false);
     } else {
       this.#queued.set(key, write);
-      if (!this.#isBehind && !this.#arrivals.has(key)) this.#arrivals.set(key, this.#context.environment.now());
+      if (!this.#isBehind) this.#arrivals.add(key);
     }
     if (!this.#isWriting) void inBackground(() => this.#writeUntilDone());
     return this.#isBehind ? Promise.resolve(false) : write.copied.promise;
@@ -199,7 +192,7 @@ export class JournalCopies {
 
   /**
    * Resolves with true when a run may act on its commit with this stamp. `changed`: the result of
-   * `change`. False only in a strict service, if `stop` aborts before the database has the commit.
+   * `change`. False if `stop` aborts before the database has the commit.
    */
   mayAct(
     name: RunName,
@@ -208,7 +201,7 @@ export class JournalCopies {
     stop: AbortSignal,
   ): Promise<boolean> {
     const copied = changed.then((hasParts) => hasParts || stamp === undefined || this.#afterBacklog(name, stamp, stop));
-    return this.#context.isStrict === true ? this.waits.until(name, copied, stop) : copied;
+    return this.waits.until(name, copied, stop);
   }
 
   async #afterBacklog(name: RunName, stamp: VersionStamp, stop: AbortSignal): Promise<boolean> {
@@ -217,10 +210,6 @@ export class JournalCopies {
       commit !== null && id === name.id && flow === name.flow;
     const isPending = (): boolean => (this.#queued.get(key)?.commit ?? null) !== null || this.#sent.some(hasCommit);
     while (isPending() || this.#refused.has(key) || this.#lost.delete(key)) {
-      if (this.#context.isStrict !== true) {
-        reportDoubt(this.#context, 'late_copy', name);
-        break;
-      }
       if (stop.aborted) return false;
       if (isPending()) await (this.#nextStatement ??= Promise.withResolvers()).promise;
       else {
@@ -234,8 +223,8 @@ export class JournalCopies {
   /** Reports that the service cannot use the table. */
   refuseTable(cause: unknown): void {
     const message =
-      `cannot use the table kit_journals: ${storedMessage(cause)}. After a restore of the cluster, runs may ` +
-      'decide again. Apply the statements of `kvorum kit tables` and grant access to the table';
+      `cannot use the table kit_journals: ${storedMessage(cause)}. Runs wait for it. ` +
+      'Apply the statements of `kvorum kit tables` and grant access to the table';
     this.#report('table', new KvorumError('ERR_CONFIG', message, { cause }));
   }
 
@@ -246,17 +235,13 @@ export class JournalCopies {
     // Runs that shared a commit of the cluster call `change` in this tick, and share a statement.
     await new Promise<void>((resolve) => process.nextTick(resolve));
     while (this.#queued.size > 0 && !this.#stop.aborted) {
-      const [since = environment.now()] = this.#arrivals.values();
       const sent = (this.#sent = this.#take());
       let outcome = null as Outcome | null;
-      const leftMs = Math.max(0, since + WAIT_MS - environment.now());
-      const cancel = this.#context.isStrict === true ? null : environment.after(leftMs, () => this.#fallBehind());
       const writing = this.#write(sent).then(
         (each) => (outcome = each),
         (error: unknown) => this.#failed(error),
       );
       await within(environment, TIMEOUT_MS, writing);
-      cancel?.();
       this.#sent = [];
       this.#nextStatement?.resolve();
       this.#nextStatement = null;
@@ -305,10 +290,7 @@ export class JournalCopies {
       }
     };
     takeFrom(this.#arrivals.keys(), MAX_WHOLE_RUNS);
-    takeFrom(
-      this.#queued.keys(),
-      this.#isBehind ? 1 : taken.length > 0 && this.#context.isStrict !== true ? MAX_ADDED_RUNS : MAX_WHOLE_RUNS,
-    );
+    takeFrom(this.#queued.keys(), this.#isBehind ? 1 : MAX_WHOLE_RUNS);
     return taken;
   }
 
@@ -318,8 +300,10 @@ export class JournalCopies {
     const changes = writes.flatMap((write): CopyChange | [] => {
       const { flow, id, commit, dropped, taken } = write;
       const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(write)]!);
-      if (written === 'lost' && this.#context.isStrict === true) this.#lost.add(keyOf(write));
-      if (written === 'lost') return [];
+      if (written === 'lost') {
+        this.#lost.add(keyOf(write));
+        return [];
+      }
       // The cluster uses the copy that was to be deleted, so a restore has taken the run back. Keep
       // the copy, and do not mark the messages as taken: the run needs them again.
       if (written !== null && dropped.has(written.stamp.copy)) return { flow, id, written, dropped: [], taken: [] };
@@ -388,7 +372,9 @@ export class JournalCopies {
     this.#fallBehind();
   }
 
-  /** Lets all waiting runs continue. Frees the queued values: those journals are copied whole. */
+  /**
+   * Ends the waits for single changes. Frees the queued values: those journals are copied whole.
+   */
   #fallBehind(): void {
     this.#isBehind = true;
     this.#arrivals.clear();

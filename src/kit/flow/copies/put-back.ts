@@ -25,6 +25,8 @@ import type { WrittenRow } from '../record/runs-table.ts';
 import { NOW } from '../requests.ts';
 import { originOf } from '../run-id.ts';
 import { decisionsKey, Journal, readAll } from '../run/journal/journal.ts';
+import { needsStopBarrier } from '../run/journal/stop-barrier.ts';
+import { STOP_BARRIER_PART, STOP_BARRIER_TEXT } from '../stop/stored-stop.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
@@ -225,6 +227,8 @@ async function operationsOf(
     if (isOpen) values.set(`${key}s/${name}`, JSON.stringify({ ...entry, children: { ...children, checkAt: 0 } }));
   }
   operations.push(hasBarrier ? put(key + BARRIER_PART, BARRIER_TEXT) : del(key + BARRIER_PART));
+  const stopBarrier = key + STOP_BARRIER_PART;
+  operations.push(needsStopBarrier(record, copy.entries) ? put(stopBarrier, STOP_BARRIER_TEXT) : del(stopBarrier));
   // Delete the messages that the snapshot has as unread, but that a run has taken since.
   const ids = present?.messages.map(({ id }) => id) ?? (await earlyMessageIds(owner, key));
   const messages = ids.map((message) => ({ ...stored, message }));

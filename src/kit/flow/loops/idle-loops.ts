@@ -7,7 +7,7 @@ import { randomId } from '../../../base/random-id.ts';
 import { endOf, joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
-import { startRun } from '../requests.ts';
+import { ensureRun } from '../requests.ts';
 import type { Journal } from '../run/journal/journal.ts';
 
 /** Time for which a loop waits for its first message, which mostly follows the start at once. */
@@ -24,7 +24,7 @@ export async function startForMessages(context: KitContext, loop: RunName): Prom
   const { client, environment, keys } = context;
   const { entries } = await client.keys({ prefix: `${keys.run(loop.flow, loop.id)}m/`, limit: 1 });
   if (entries.length === 0) return false;
-  const { result } = await startRun(context, { ...loop, input: [], mayRepeat: true }, randomId(environment));
+  const { result } = await ensureRun(context, { ...loop, input: [], mayRepeat: true }, randomId(environment));
   return result === null;
 }
 

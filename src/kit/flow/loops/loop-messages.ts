@@ -16,6 +16,8 @@ export const NEXT_MESSAGE = 'next';
 export interface NextRun {
   readonly id: string;
   readonly input: unknown;
+  /** Version of the flow that the caller of `add` knows. */
+  readonly version?: number;
   readonly restarted?: string;
 }
 

@@ -11,7 +11,7 @@ import type { RunOwner } from '../run/run-types.ts';
 import { joined } from '../../keys.ts';
 import type { ParentLink } from '../records.ts';
 import { idOfMessage, sendMessage } from '../requests.ts';
-import type { FlowFunction } from '../types.ts';
+import type { FlowFunction, StepAttempt } from '../types.ts';
 import { NEXT_MESSAGE, NO_CALL, TURN_MESSAGE } from './loop-messages.ts';
 
 interface RestartedRun {
@@ -29,21 +29,26 @@ function stepName(count: number): string {
   return `oneAtATime/ask/${count}`;
 }
 
+/** Whether the journal is that of the function of `waitForTurn`, and not of the flow's own code. */
+export function hasAskedForTurn({ record, entries }: Journal): boolean {
+  return record.formerParent !== undefined && entries.has(joined(stepName(1)));
+}
+
 /** Links a run to its loop, and returns the function that waits. Null if it needs no turn. */
 export function waitForTurn(owner: RunOwner, restarted: RestartedRun): FlowFunction<unknown, never> | null {
   const { journal } = restarted;
   const loop = journal.record.formerParent;
   if (loop === undefined) return null;
-  const needsTurn = isUnbegun(journal) ? owner.isLoop(loop.flow) : journal.entries.has(joined(stepName(1)));
+  const needsTurn = isUnbegun(journal) ? owner.isLoop(loop.flow) : hasAskedForTurn(journal);
   if (!needsTurn) return null;
   // An earlier release that cancels the run keeps only this link for the next restart.
   if (journal.record.parent === undefined) journal.setParent({ ...loop, run: NO_CALL, call: NO_CALL });
   return async (run, input) => {
     const request = { ...loop, message: NEXT_MESSAGE, data: { restarted: run.id } };
     for (let count = 1; ; count++) {
-      await run.step(stepName(count), ({ key }) =>
-        sendMessage(contextOf(owner.context, loop.id), request, idOfMessage(NEXT_MESSAGE, key)),
-      );
+      const ask = ({ key }: StepAttempt): Promise<unknown> =>
+        sendMessage(contextOf(owner.context, loop.id), request, idOfMessage(NEXT_MESSAGE, key));
+      await run.step(stepName(count), ask, { optional: true });
       const turn = await run.waitFor(TURN_MESSAGE, { timeout: ASK_AGAIN_MS * 2 ** (count - 1) });
       if (turn === null) continue;
       journal.setParent(turn.data as ParentLink);

@@ -1,5 +1,7 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
-import { haltOf, type FinishedRun, type JournalEntry, type RecordedStep, type RunRecord } from '../records.ts';
+import { isUnresolved, type JournalEntry } from '../journal-entry.ts';
+import type { FinishedRun, RecordedStep, RunRecord } from '../records.ts';
+import { haltOf } from '../stop/stored-stop.ts';
 import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
 
 export interface RunName {
@@ -20,20 +22,26 @@ export interface OpenRun {
 /** Number of lost owners in a row after which a run pauses. Fewer are mostly a coincidence. */
 export const MAX_LOSSES = 3;
 
+/** See `RunDescription.lastingSteps`. */
+export const OTHER_STEPS = '*';
+
 export function lossesText(losses: number): string {
   return `at least ${losses} processes in a row have ended or blocked their event loop during the run, perhaps because of it`;
 }
 
 export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescription {
   const { input = null, failure = null, at = null, trace = null, repairs = [], flowVersion = 1 } = run.record;
-  const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map((entry) =>
-    describeEntry(entry, failure !== null),
-  );
+  const stop = haltOf(run.record)?.stop;
+  const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map((entry) => ({
+    ...describeEntry(entry, failure !== null),
+    ...(stop?.kind === 'pointOfNoReturn' && (entry[1].undo ?? 'done') !== 'done' && { hasUndo: true as const }),
+  }));
   return {
     flow,
     id,
     state: stateOf(run),
     reason: reasonOf(run),
+    ...(stop !== undefined && { stop }),
     input,
     isInputShortened: false,
     result: null,
@@ -57,6 +65,7 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
   const { input = null, result = null, error = null, started = null, at, omitted = 0, unused = [] } = record;
   const { version = null, trace = null, repairs = [] } = record;
   const steps = (record.steps ?? []).map((step) => describeRecordedStep(step, started ?? at));
+  const lastingSteps = lastingStepsOf(record);
   return {
     flow,
     id,
@@ -71,6 +80,7 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     steps,
     omittedSteps: omitted,
     undoneSteps: undoneOf(steps),
+    ...(lastingSteps.length > 0 && { lastingSteps }),
     unusedSteps: unused,
     ...(record.unread !== undefined && { unreadMessages: record.unread }),
     version,
@@ -78,6 +88,15 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     repairs,
     ...parentOf(record),
   };
+}
+
+/** Releases up to 0.10.0 do not say which steps have had an effect, so each finished one counts. */
+export function lastingStepsOf({ error, lastingSteps, steps, omitted = 0 }: FinishedRun): readonly string[] {
+  if (error === undefined || lastingSteps !== undefined) return lastingSteps ?? [];
+  const finished = (steps ?? []).filter(([, , , , { type, isOpen, error: failure, undo } = {}]) => {
+    return type !== 'message' && type !== 'sleep' && (isOpen ?? failure ?? undo) === undefined;
+  });
+  return [...finished.map(([name]) => name), ...(steps === undefined || omitted > 0 ? [OTHER_STEPS] : [])];
 }
 
 function parentOf({ parent }: RunRecord | FinishedRun): Pick<RunDescription, 'parent'> {
@@ -174,7 +193,7 @@ function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescr
     ...({ state: isUndone ? 'finished' : 'open', startedAt: undoAt, endedAt: entry.undoEnd ?? null } as const),
     attempts: undoAttempts + (isUndone ? 1 : 0),
     error: entry.undoError ?? null,
-    ...(entry.undo === 'unknown' && ({ isRepeatingStep: true } as const)),
+    ...(isUnresolved(entry) && ({ isRepeatingStep: true } as const)),
   };
   return {
     name: decodeURIComponent(name),
@@ -243,10 +262,13 @@ function hangingStep(entries: readonly NamedEntry[]): string | null {
 
 /** Describes the step or undo that fails at present, the oldest one. */
 function failingStep(entries: readonly NamedEntry[]): string | null {
-  const failing = entries.flatMap(([name, { order, at, attempts, error, undo, undoAt, undoAttempts, undoError }]) => {
+  const failing = entries.flatMap(([name, entry]) => {
+    const { order, at, attempts, error, undoAt, undoAttempts, undoError } = entry;
     const step = decodeURIComponent(name);
     if (undoError !== undefined) {
-      const what = undo === 'unknown' ? `the outcome of ${step} is unknown, and its repetition` : `the undo of ${step}`;
+      const what = isUnresolved(entry)
+        ? `the outcome of ${step} is unknown, and its repetition`
+        : `the undo of ${step}`;
       return { what, since: undoAt!, attempts: undoAttempts, error: undoError };
     }
     return order === undefined && error !== undefined ? { what: step, since: at!, attempts, error } : [];

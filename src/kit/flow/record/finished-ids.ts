@@ -11,7 +11,8 @@ import type { KitContext } from '../../types.ts';
 import { idInUse } from '../children/child-requests.ts';
 import { reportDoubt } from '../doubts.ts';
 import { isSameRun } from '../loops/loop-messages.ts';
-import { restartsOf, type FinishedRun, type ParentLink } from '../records.ts';
+import { inputVersionOf, restartsOf, type FinishedRun, type ParentLink } from '../records.ts';
+import { inputMismatch } from '../same-input.ts';
 import type { RunName } from './describe-run.ts';
 import { finishedRunOf, type StoredRun } from './recorded-end.ts';
 import { selectRevisions, selectRows, type EndedRow } from './runs-table.ts';
@@ -23,9 +24,6 @@ type LookUp = RunName & PromiseWithResolvers<readonly number[]>;
 /** Ids in one statement, and rows that are read of one id. */
 const MAX_IDS = 500;
 const MAX_ROWS = 50;
-/** Time for which the look-ups gather if no run waits for them, and their largest number. */
-const GATHER_MS = 100;
-const MAX_GATHERED = 10_000;
 
 export class FinishedIds {
   readonly #context: KitContext;
@@ -39,35 +37,32 @@ export class FinishedIds {
   }
 
   /**
-   * Resolves with the end that a run gets in place of its execution, or with null. A strict service
-   * rejects while the database does not answer. Any other resolves at once, and reports later.
+   * Resolves with the end that a run gets in place of its execution, or with null. Rejects while
+   * the database does not answer.
    */
-  async endOf(
-    name: RunName,
-    { record, entries, createRevision }: StoredRun,
-    stop: AbortSignal,
-  ): Promise<FinishedRun | null> {
+  async endOf(name: RunName, { record, entries }: StoredRun, stop: AbortSignal): Promise<FinishedRun | null> {
     const hasBegun = entries.size > 0 || record.origin !== undefined || record.failure !== undefined;
     if (hasBegun || restartsOf(record.run).count > 0) return null;
-    if (this.#context.isStrict !== true) {
-      // The run itself may end before the look-up. Its copy and its row report a failing database.
-      if (this.#waiting.length < MAX_GATHERED) this.#find(name, record.parent, createRevision).catch(() => null);
-      return null;
-    }
     stop.throwIfAborted();
     const { promise, resolve, reject } = Promise.withResolvers<EndedRow | null>();
     const onStop = (): void => reject(reasonOf(stop));
     stop.addEventListener('abort', onStop);
-    this.#find(name, record.parent, null).then(resolve, reject);
+    this.#find(name, record.parent).then(resolve, reject);
     const row = await promise.finally(() => stop.removeEventListener('abort', onStop));
     if (row === null) return null;
+    const end = finishedRunOf(row, record);
+    const mismatch = inputMismatch({ ...name, input: record.input, startVersion: inputVersionOf(record) }, end);
+    // Only `execute` and a parent wait for the outcome, and get an error of their own.
+    if (mismatch !== null && record.awaited === undefined && record.parent === undefined) {
+      this.#context.report(mismatch, { part: `flow ${name.flow}`, key: name.id });
+    }
     // The messages that have come for this start are unread, whatever release has stored the row.
-    return { messageIds: [], ...finishedRunOf(row, record), ...(record.parent && { errorForParent: idInUse(name) }) };
+    return { messageIds: [], ...end, ...(record.parent && { errorForParent: idInUse(name) }) };
   }
 
-  /** Reports a finished id, and returns its newest row. `own`: revision of a row to pass over. */
-  async #find(name: RunName, parent: ParentLink | undefined, own: number | null): Promise<EndedRow | null> {
-    const revisions = (await this.#revisionsOf(name)).filter((revision) => revision !== own);
+  /** Reports a finished id, and returns its newest row. */
+  async #find(name: RunName, parent: ParentLink | undefined): Promise<EndedRow | null> {
+    const revisions = await this.#revisionsOf(name);
     if (revisions.length === 0) return null;
     const all = await this.#read((sql) => selectRows(sql, this.#context.service, name, MAX_ROWS));
     const rows = all.filter(({ revision }) => revisions.includes(revision));
@@ -83,9 +78,7 @@ export class FinishedIds {
     this.#waiting.push(lookUp);
     if (!this.#isReading) {
       this.#isReading = true;
-      const read = (): void => void this.#readWaiting();
-      if (this.#context.isStrict === true) process.nextTick(read);
-      else this.#context.environment.after(GATHER_MS, read, true);
+      process.nextTick(() => void this.#readWaiting());
     }
     return lookUp.promise;
   }

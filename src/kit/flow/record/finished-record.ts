@@ -2,7 +2,7 @@
  * Makes the record of a run that ends. Invariant: the record has at most `MAX_RECORD_BYTES` beside
  * the result or error, which is never shortened.
  */
-import { bytesOf } from '../records.ts';
+import { bytesOf, inputVersionOf } from '../records.ts';
 import type {
   FinishedRun,
   RecordedStep,
@@ -11,8 +11,10 @@ import type {
   StoredMessage,
   StoredValue,
 } from '../records.ts';
+import type { JournalEntry } from '../journal-entry.ts';
 import type { StoredError } from '../stored-error.ts';
-import { describeChildren, inOrder, type NamedEntry } from './describe-run.ts';
+import { passedStep } from '../run/end/point-of-no-return.ts';
+import { describeChildren, inOrder, OTHER_STEPS, type NamedEntry } from './describe-run.ts';
 import type { RunRepair, UnreadMessages } from './run-description.ts';
 
 export interface EndedRun {
@@ -55,6 +57,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
   const { at: started, trace, parent, formerParent, lastWrite, repairs = [] } = record;
+  const askedVersion = inputVersionOf(record);
   const head: Details = {
     run: record.run,
     at,
@@ -65,6 +68,9 @@ export function finishedRecord(run: EndedRun): FinishedRun {
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),
     ...(parent !== undefined && { parent }),
     ...(formerParent !== undefined && { formerParent }),
+    ...(parent !== undefined && passedStep(entries) !== null && { isIrreversible: true }),
+    ...('error' in outcome && { lastingSteps: lastingSteps(run, room / 8) }),
+    ...(askedVersion !== 0 && { askedVersion }),
     ...(lastWrite !== undefined && { lastWrite }),
     ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
     ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
@@ -85,6 +91,30 @@ export function finishedRecord(run: EndedRun): FinishedRun {
     if (jsonBytes(details) <= room) return { ...outcome, ...details };
   }
   return { ...outcome, ...withFewerSteps(details, room) };
+}
+
+/** See `RunDescription.lastingSteps`. */
+function lastingSteps({ entries, record: { format = 0 } }: EndedRun, room: number): readonly string[] {
+  const names = inOrder(entries).flatMap(([name, entry]) =>
+    isLasting(entry, format < 2) ? decodeURIComponent(name) : [],
+  );
+  const shown = fitting(names, room);
+  return shown.length === names.length ? names : [...shown, OTHER_STEPS];
+}
+
+/** `isOlderRun`: any step may have used its key. See `RUN_FORMAT`. */
+function isLasting(entry: JournalEntry, isOlderRun: boolean): boolean {
+  const { type, order, error, late, started, undo, children, isIrreversible, isSettled, isInDoubt, hasUsedKey } = entry;
+  if (isIrreversible === true || isSettled === true || (isInDoubt === true && order !== undefined)) return true;
+  // The undo of a call reverses only the children that have succeeded.
+  if (entry.hasLastingChild === true) return true;
+  if (undo === 'done') return false;
+  if (type === 'child') return (children?.succeeded ?? 0) > 0;
+  // A transaction may have been committed if the end of the run has cut its attempts short.
+  if (type === 'tx' && started !== undefined && (order === undefined || entry.isWithheld === true)) return true;
+  // A skipped step has not started.
+  const hasSucceeded = order !== undefined && error === undefined && started !== undefined;
+  return late !== undefined || (hasSucceeded && (type === 'tx' || hasUsedKey === true || isOlderRun));
 }
 
 /** `base`: time from which the starts count. `length`: longest JSON text of a result or error. */

@@ -1,7 +1,8 @@
 /** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
 import { checkPart, ServiceKeys } from '../../keys.ts';
 import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN, type ChildSlot } from '../children/child-keys.ts';
-import { parseEntry, type FinishedRun, type JournalEntry, type RunRecord, type WholeInput } from '../records.ts';
+import { parseEntry, type JournalEntry } from '../journal-entry.ts';
+import type { FinishedRun, RunRecord, WholeInput } from '../records.ts';
 import { actionOf, requestsKey } from '../repair/repair-request.ts';
 import { describeFinishedRun, describeOpenRun, type NamedEntry, type OpenRun, type RunName } from './describe-run.ts';
 import type { RunDescription } from './run-description.ts';

@@ -4,7 +4,8 @@
  * last commit. Such a run ends as kit_runs has recorded it, and its function is not called.
  */
 import { restartsOf } from '../records.ts';
-import type { FinishedRun, JournalEntry, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
+import type { JournalEntry } from '../journal-entry.ts';
+import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
 import { RESULT_MS } from '../result-lease.ts';
 import { originOf } from '../run-id.ts';
 import type { StepDescription } from './run-description.ts';
@@ -88,8 +89,11 @@ export function finishedRunOf(
     ...(run.state === 'cancelled' && { isCancelled: true }),
     ...(startedAt !== null && { started: startedAt }),
     ...((input !== null || record.input === null) && { input }),
+    ...(stored?.askedVersion !== undefined && { askedVersion: stored.askedVersion }),
     ...(run.isInputShortened && { isInputShortened: true }),
     ...(run.omittedSteps > 0 && { omitted: run.omittedSteps }),
+    ...(run.lastingSteps !== undefined && { lastingSteps: run.lastingSteps }),
+    ...(stored?.isIrreversible === true && { isIrreversible: true }),
     ...(run.unusedSteps.length > 0 && { unused: run.unusedSteps }),
     ...(run.unreadMessages !== undefined && { unread: run.unreadMessages }),
     ...(stored?.messageIds !== undefined && { messageIds: stored.messageIds }),

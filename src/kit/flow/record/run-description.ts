@@ -2,6 +2,7 @@
  * Description of one run, as programs, the command line and the console get it. It is JSON. Times
  * are milliseconds since 1970, and null if an older version has not stored them.
  */
+import type { RunStop } from '../stop/run-stop.ts';
 import type { StoredError } from '../stored-error.ts';
 
 /**
@@ -34,6 +35,10 @@ export interface RunDescription<Output = unknown> {
   readonly state: RunState;
   /** Why an unfinished run is held, stuck or being undone, or which step has failed for 5 s. */
   readonly reason: string | null;
+  /**
+   * Present if the run is held or stuck. Decide on these fields, since `reason` may be reworded.
+   */
+  readonly stop?: RunStop;
   /** Null if the run has none. */
   readonly input: unknown;
   /** True: `input` is the beginning of the input's JSON text, followed by `…`. */
@@ -51,6 +56,12 @@ export interface RunDescription<Output = unknown> {
   readonly omittedSteps: number;
   /** Names of the steps that were undone. */
   readonly undoneSteps: readonly string[];
+  /**
+   * Present if a failed or cancelled run has effects that a restart would repeat: the finished
+   * transactions, children, irreversible steps and guarded steps with a key that were not undone,
+   * or whose undo was settled by hand. `*` stands for the steps for which the record had no room.
+   */
+  readonly lastingSteps?: readonly string[];
   /** Steps and waits that the run had begun, and that the code no longer had at its end. */
   readonly unusedSteps: readonly string[];
   /** Present if the run has ended without reading all its messages. */
@@ -102,6 +113,8 @@ export interface StepDescription {
   readonly error: RunError | null;
   /** Time at which an open wait ends. */
   readonly due: number | null;
+  /** Present while the run is held after an irreversible step, if this undo is left to do. */
+  readonly hasUndo?: true;
   /** Null unless the undo has begun. */
   readonly undo: UndoDescription | null;
   /** Present for a call of `run.child` or `run.children`. */
@@ -140,7 +153,7 @@ export interface UndoDescription {
 
 /** An action of an operator on a run. */
 export interface RunRepair {
-  readonly action: 'cancel' | 'retry' | 'settle' | 'restart' | 'continue';
+  readonly action: 'cancel' | 'retry' | 'settle' | 'undo' | 'restart' | 'continue';
   /** The principal of the access policy, or else the name that the caller has given. */
   readonly author: string;
   /** `author` is a principal. */
@@ -149,6 +162,8 @@ export interface RunRepair {
   readonly claimedAuthor?: string;
   readonly at: number;
   readonly step?: string;
+  /** `settle` has declared that the step had no effect. */
+  readonly withoutEffect?: true;
   /** The note of `settle`, or the reason of `cancel`. */
   readonly note?: string;
 }

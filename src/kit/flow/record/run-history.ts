@@ -1,25 +1,26 @@
 /**
  * RunHistory keeps the finished runs of a service in the table kit_runs. The owner stores the row
- * before the commit that deletes the journal. If the database does not answer, that commit puts the
- * row into the cluster as a deferred row, and any instance moves it later. So no crash loses a row,
- * and the end of a run does not depend on the database. A strict service defers no row, and waits.
+ * before the commit that deletes the journal, and waits for the database for as long as it takes.
+ *
+ * If the database did not answer, releases up to 0.10.0 put the row into the cluster instead. Such
+ * "deferred rows" are still read, and moved to the database.
  */
 import { Backoff } from '../../../base/backoff.ts';
 import { pause, reasonOf, within } from '../../../base/environment.ts';
 import { isTransient } from '../../../base/retry.ts';
-import { del, put, type Operation, type Shard } from '../../../client/index.ts';
+import { del, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
 import { Bulkhead } from '../../../base/bulkhead.ts';
 import { urgently } from '../../database/spare-connection.ts';
 import type { Database, Sql } from '../../database/types.ts';
-import { joined, sortable } from '../../keys.ts';
+import { joined } from '../../keys.ts';
 import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
 import type { StoredCopy } from '../copies/copies-table.ts';
 import { copyAgain, dropOldCopies, type Term } from '../copies/copy-again.ts';
 import { DatabaseLosses } from '../copies/database-losses.ts';
-import { JournalCopies, type CopyRequest } from '../copies/journal-copies.ts';
+import { JournalCopies } from '../copies/journal-copies.ts';
 import { reportDoubt } from '../doubts.ts';
 import type { FinishedRun } from '../records.ts';
 import { originOf } from '../run-id.ts';
@@ -34,34 +35,23 @@ import type { EndedRow, RunRow } from './runs-table.ts';
 
 interface WaitingRow {
   readonly row: RunRow;
-  /** Gets false if the row has to be deferred. */
+  /** Gets false if the database has not answered. */
   readonly resolve: (isSettled: boolean) => void;
 }
-
-/** Deletion of the copy of a run whose row was deferred. `revision`: see `RunRow`. */
-type LateDrop = RunName & CopyRequest & { readonly revision: number };
 
 /** Default of `ServiceOptions.keepRuns`. */
 export const KEEP_RUNS = '30d';
 /** Rows of one commit. */
 const MAX_ROWS = 50;
-/** Time for which the end of a run waits for a commit of the database. */
-const INSERT_TIMEOUT_MS = 1000;
-/** Like `INSERT_TIMEOUT_MS`, for deferred rows. Nothing waits for them. */
-const MOVE_TIMEOUT_MS = 30_000;
-/** Time for which deferred rows wait for a locked table. The server then frees the connection. */
+/** Time after which an insert is given up. Its connection may be dead. */
+const INSERT_TIMEOUT_MS = 30_000;
+/** Longest wait of a repeated statement for a locked table, which then frees its connection. */
 const LOCK_TIMEOUT_MS = 5000;
 /** Connections that runs use to look for their recorded ends. The pool of `pg` has ten. */
 const MAX_LOOK_UPS = 3;
 /** Time after which such a look-up is given up. Its connection may be dead. */
 const LOOK_UP_TIMEOUT_MS = 30_000;
 const MOVE_BACKOFF = { baseMs: 200, maxMs: 5000 };
-/** Size of the rows that an instance defers, in characters. A full store would stop all runs. */
-const MAX_DEFERRED = 64 * 1024 * 1024;
-/** Copies that are deleted together after a move. Runs that wait for copies come in between. */
-const MAX_LATE_DROPS = 8;
-/** Time for which no row is stored after the database has refused the table. */
-const REFUSED_MS = 60_000;
 /** Shortest time between two reports of the same kind. */
 const REPORT_MS = 600_000;
 
@@ -82,15 +72,8 @@ export class RunHistory implements ServicePart {
   /** A look-up has had no answer. Further ones must not keep their connections too. */
   #mayBeLocked = false;
   #isInserting = false;
-  /**
-   * Rows are deferred without an attempt until the others move. If the table is locked, each
-   * attempt would keep a connection of the pool.
-   */
-  #isDeferring = false;
-  #refusedUntil = -Infinity;
-  /** Size of the rows that this instance has deferred since it has last moved all. */
-  #deferredLength = 0;
-  readonly #lateDrops: LateDrop[] = [];
+  /** The last insert has failed. If the table is locked, each attempt would keep a connection. */
+  #hasFailed = false;
   #isMoving = false;
   /** Rows may have been deferred since the last read of them began. */
   #isMoveDue = false;
@@ -100,14 +83,14 @@ export class RunHistory implements ServicePart {
   constructor(context: KitContext, database: Database, keepMs: number) {
     this.#context = context;
     this.#database = database;
-    this.#urgent = context.isStrict === true ? urgently(database) : database;
+    this.#urgent = urgently(database);
     this.finishedIds = new FinishedIds(context, (select) => this.read(select, this.#end.signal));
     this.#keepMs = keepMs;
     const report = (kind: string, error: unknown, key?: string): void =>
       this.#report(`copies: ${kind}`, error, key, 'kit_journals');
     this.#losses = new DatabaseLosses(context, database, {
       stop: this.#end.signal,
-      hasBacklog: () => this.#backlog > 0,
+      hasBacklog: () => this.copies.uncopied > 0,
       report: (error) => report('losses', error),
     });
     this.copies = new JournalCopies(context, this.#urgent, this.#end.signal, report, (isCopied) => {
@@ -118,31 +101,14 @@ export class RunHistory implements ServicePart {
 
   /** See `JournalCopies.uncopied`. Above 0 until the database has all that it may lack. */
   get uncopied(): number {
-    return Math.max(this.#backlog, Number(this.#losses.isCopyingAgain || this.#losses.notes.hasOthers));
-  }
-
-  get #backlog(): number {
-    return Math.max(this.copies.uncopied, this.#lateDrops.length);
+    return Math.max(this.copies.uncopied, Number(this.#losses.isCopyingAgain || this.#losses.notes.hasOthers));
   }
 
   /**
-   * Stores the row of a run that ends. Resolves with the operations that the last commit of the run
-   * needs if the row is deferred. `moveDeferred` follows that commit. Null: the service is strict,
-   * and `stop` has aborted before the database had the row. Never rejects.
+   * Stores the row of a run that ends. Resolves with false if `stop` aborts before. Never rejects.
    */
-  async store(row: RunRow, stop: AbortSignal): Promise<readonly Operation[] | null> {
-    if (this.#context.isStrict === true)
-      return (await this.copies.waits.until(row, this.#insist(row, stop), stop)) ? [] : null;
-    if (this.#context.environment.now() < this.#refusedUntil) return [];
-    if (!this.#isDeferring && (await this.#enqueue(row))) return [];
-    reportDoubt(this.#context, 'late_copy', row);
-    const value = JSON.stringify(row);
-    if (this.#deferredLength + value.length > MAX_DEFERRED) {
-      this.dropped('too many rows wait for the database');
-      return [];
-    }
-    this.#deferredLength += value.length;
-    return [put(this.#deferredPrefix(row) + sortable(row.revision), value)];
+  store(row: RunRow, stop: AbortSignal, onLate?: () => void): Promise<boolean> {
+    return this.copies.waits.until(row, this.#insist(row, stop), stop, onLate);
   }
 
   /** Stores rows that the database may have lost. Rejects while it does not answer. */
@@ -150,24 +116,10 @@ export class RunHistory implements ServicePart {
     return this.#limited(() => this.#insert(rows, LOCK_TIMEOUT_MS), stop);
   }
 
-  /** Reports that a deferred row is lost. */
-  dropped(reason: string): void {
-    // Only a move ends the deferring.
-    this.moveDeferred();
-    this.#report('dropped', new KvorumError('ERR_QUOTA', `finished runs are missing in kit_runs: ${reason}`));
-  }
-
   /** Moves all deferred rows of the service to the database, as soon as that answers. */
-  moveDeferred(): void {
+  #moveDeferred(): void {
     this.#isMoveDue = true;
     if (!this.#isMoving) void this.#moveUntilDone();
-  }
-
-  /** Deletes the copy of an ended run when its deferred row has reached the database. */
-  dropAfterMove(drop: LateDrop): void {
-    this.#lateDrops.push(drop);
-    this.#losses.notes.update();
-    this.moveDeferred();
   }
 
   /** Returns the run of this id that has ended last. Null if there is none. */
@@ -197,7 +149,7 @@ export class RunHistory implements ServicePart {
     const end = recordedEnd(rows, run);
     // The relay reports a start that meets a result. But the cluster may have been lost just then.
     const isLateStart = end !== null && haveEndedBefore(rows, originOf(run.record), run.record.firstSentAt ?? 0);
-    if (isLateStart && this.#context.isStrict === true) reportDoubt(this.#context, 'repeated_id', name);
+    if (isLateStart) reportDoubt(this.#context, 'repeated_id', name);
     return end;
   }
 
@@ -233,12 +185,11 @@ export class RunHistory implements ServicePart {
     const call = (): Promise<T> =>
       withLockTimeout(this.#urgent, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
     const answer = this.#limited(call, stop);
-    if (this.#context.isStrict !== true) return answer;
     return answer.catch((cause: unknown) => {
       if (refusalOf(cause) !== 'table') throw cause;
       // Callers go on without a table that is refused, but not after this error.
       const message =
-        `the runs of a strict service wait for kit_runs and kit_journals: ${storedMessage(cause)}. Apply the ` +
+        `the runs wait for kit_runs and kit_journals: ${storedMessage(cause)}. Apply the ` +
         'statements of `kvorum kit tables` and grant access to the tables';
       throw new KvorumError('ERR_CONFIG', message, { cause });
     });
@@ -288,7 +239,7 @@ export class RunHistory implements ServicePart {
     return Promise.resolve({ stop: () => Promise.resolve(end.abort()) });
   }
 
-  /** Waits for a second at most: the database may hang, and the cluster has the deferred rows. */
+  /** Waits for a second at most, since the database may hang. */
   async stop(): Promise<void> {
     await this.#losses.lastPulse();
     this.#end.abort();
@@ -306,7 +257,6 @@ export class RunHistory implements ServicePart {
       await pause(environment, backoff.next(), stop);
       if (stop.aborted) return false;
     }
-    this.#isDeferring = false;
     return true;
   }
 
@@ -320,29 +270,25 @@ export class RunHistory implements ServicePart {
   /** Rows that come during a commit share the next one. */
   async #insertWaiting(): Promise<void> {
     this.#isInserting = true;
-    const timeoutMs = this.#context.isStrict === true ? MOVE_TIMEOUT_MS : INSERT_TIMEOUT_MS;
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, MAX_ROWS);
       const rows = batch.map(({ row }) => row);
-      const isSettled = await this.#settlesWithin(
-        timeoutMs,
-        this.#insert(rows, this.#isDeferring ? LOCK_TIMEOUT_MS : undefined),
-      );
-      if (!isSettled) this.#isDeferring = true;
+      const isSettled = await this.#settles(this.#insert(rows, this.#hasFailed ? LOCK_TIMEOUT_MS : undefined));
+      this.#hasFailed = !isSettled;
       for (const { resolve } of isSettled ? batch : [...batch, ...this.#waiting.splice(0)]) resolve(isSettled);
     }
     this.#isInserting = false;
   }
 
   /** Resolves with true if each row is stored, or refused for good. Never rejects. */
-  async #settlesWithin(timeoutMs: number, inserting: Promise<void>): Promise<boolean> {
+  async #settles(inserting: Promise<void>): Promise<boolean> {
     let isSettled = false;
     const insert = inserting.then(
       () => (isSettled = true),
       // Other parts of the service report an outage.
       (error: unknown) => this.#database.isUnavailable(error) || this.#report('insert', error),
     );
-    await within(this.#context.environment, timeoutMs, insert);
+    await within(this.#context.environment, INSERT_TIMEOUT_MS, insert);
     return isSettled;
   }
 
@@ -382,28 +328,13 @@ export class RunHistory implements ServicePart {
   async #moveBatch(): Promise<boolean> {
     const { client, keys } = this.#context;
     const { signal } = this.#end;
-    const drops = this.#lateDrops.slice(0, MAX_LATE_DROPS);
     const { entries } = await client.list({ prefix: keys.deferredRows, limit: MAX_ROWS, signal });
-    if (entries.length === 0) {
-      this.#deferredLength = 0;
-      this.#isDeferring = false;
-      await Promise.all(drops.map((drop) => this.#dropIfStored(drop)));
-      this.#lateDrops.splice(0, drops.length);
-      this.#isMoveDue ||= this.#lateDrops.length > 0;
-      return true;
-    }
+    if (entries.length === 0) return true;
     const rows = entries.map(({ value }) => JSON.parse(value) as RunRow);
-    if (!(await this.#settlesWithin(MOVE_TIMEOUT_MS, this.#insert(rows, LOCK_TIMEOUT_MS)))) return false;
-    this.#isDeferring = false;
+    if (!(await this.#settles(this.#insert(rows, LOCK_TIMEOUT_MS)))) return false;
     await client.txn({ then: entries.map(({ key }) => del(key)) }, { signal });
     this.#isMoveDue = true;
     return true;
-  }
-
-  /** A restore may have taken the row. The run then needs its copy and its messages again. */
-  async #dropIfStored(drop: LateDrop): Promise<void> {
-    const rows = await this.#rowsOf(drop, this.#end.signal);
-    if (rows.some(({ revision }) => revision === drop.revision)) await this.copies.change(drop, drop);
   }
 
   async #clean(term: Term): Promise<void> {
@@ -411,7 +342,7 @@ export class RunHistory implements ServicePart {
     const { stop: signal } = term;
     while (!signal.aborted) {
       // An instance may have ended before it could move its rows.
-      this.moveDeferred();
+      this.#moveDeferred();
       await pause(environment, CLEANING_MS, signal);
       try {
         await deleteOldRuns(this.#context, this.#database, this.#keepMs, signal);
@@ -426,7 +357,6 @@ export class RunHistory implements ServicePart {
   }
 
   #tableRefused(cause: unknown): void {
-    this.#refusedUntil = this.#context.environment.now() + REFUSED_MS;
     const message =
       `cannot use the table kit_runs: ${storedMessage(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
       'grant access to the table, or set the option keepRuns to 0';

@@ -1,6 +1,8 @@
 /** Lists and counts the runs of a service, for the command line and the console. */
 import { messageOf } from '../../../errors.ts';
 import type { FinishedRun } from '../records.ts';
+import type { RunStop } from '../stop/run-stop.ts';
+import { haltOf } from '../stop/stored-stop.ts';
 import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-run.ts';
 import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
 import { openRunOf } from './read-run.ts';
@@ -29,6 +31,8 @@ export interface RunInfo extends RunName {
    * the run has failed.
    */
   readonly reason: string | null;
+  /** See `RunDescription`. */
+  readonly stop?: RunStop;
   /** With `withDetails`: names of the open sleeps that have one. */
   readonly sleeps?: readonly string[];
   /** With `withDetails`: the run has not begun, or its time is over and it has not continued. */
@@ -154,6 +158,7 @@ function placeOf(run: OpenRun): Omit<RunInfo, keyof RunName> {
   const dues = waits.flatMap(([, { due }]) => due ?? []);
   const last = lastStep(entries);
   const state = stateOf(run);
+  const stop = haltOf(run.record)?.stop;
   const reached = state === 'waiting' ? waits.map(([, wait]) => wait.at) : [last === null ? record.at : last[1].end];
   return {
     state,
@@ -165,6 +170,7 @@ function placeOf(run: OpenRun): Omit<RunInfo, keyof RunName> {
     endedAt: null,
     due: dues.length === 0 ? null : Math.min(...dues),
     reason: reasonOf(run),
+    ...(stop !== undefined && { stop }),
   };
 }
 

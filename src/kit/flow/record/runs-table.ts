@@ -26,9 +26,11 @@ export interface RunRow extends RunName {
 /** Fields of a run's record that its description lacks. */
 interface RecordDetails extends Pick<
   FinishedRun,
-  'run' | 'lost' | 'messageIds' | 'isResultDeleted' | 'lastWrite' | 'parent'
+  'run' | 'lost' | 'messageIds' | 'isResultDeleted' | 'lastWrite' | 'parent' | 'isIrreversible'
 > {
   readonly origin?: string | undefined;
+  /** See `FinishedRun`. */
+  readonly askedVersion?: number | undefined;
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
   readonly stamp?: number | undefined;
@@ -74,7 +76,14 @@ interface StoredRow {
 type RowDetails = Partial<
   Pick<
     RunDescription,
-    'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'unreadMessages' | 'repairs' | 'parent'
+    | 'isInputShortened'
+    | 'omittedSteps'
+    | 'undoneSteps'
+    | 'unusedSteps'
+    | 'unreadMessages'
+    | 'lastingSteps'
+    | 'repairs'
+    | 'parent'
   >
 > & { readonly record?: RecordDetails };
 
@@ -355,13 +364,15 @@ function insertText(count: number): string {
 function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const run = describeFinishedRun(row, row.record);
   const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
-  const { lost, result, messageIds, parent, lastWrite } = row.record;
+  const { lost, result, messageIds, parent, lastWrite, isIrreversible } = row.record;
   const record: RecordDetails = {
     run: row.record.run,
     origin: row.origin,
+    askedVersion: row.record.askedVersion,
     stamp: row.stamp,
     caller: parent === undefined ? row.caller : { flow: parent.flow, id: parent.id, run: parent.run },
     ...(lost && { lost }),
+    ...(isIrreversible && { isIrreversible }),
     ...(messageIds && { messageIds }),
     // With these, a restored cluster can get the run back: see find-lost-writes.ts.
     ...(lastWrite && { lastWrite, ...(parent && { parent }) }),
@@ -375,6 +386,7 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     repairs,
     record,
     ...(run.unreadMessages !== undefined && { unreadMessages: run.unreadMessages }),
+    ...(run.lastingSteps !== undefined && { lastingSteps: run.lastingSteps }),
     ...(run.parent !== undefined && { parent: run.parent }),
   };
   const steps = run.steps.map((step) =>

@@ -3,10 +3,11 @@
  * of their run. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
+import type { AttemptCalls } from '../../calls/attempt-calls.ts';
 import { mergeWrites, type StepScope, type StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RunWrite } from '../records.ts';
-import type { AttemptOptions, AttemptResult, OpenBackOff } from '../run/attempts/attempt-types.ts';
+import type { AttemptOptions, OpenBackOff, StepOutcome } from '../run/attempts/attempt-types.ts';
 import type { OwnedRun } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 
@@ -53,6 +54,7 @@ export class AttemptControl implements StepScope {
   readonly name: string;
   readonly purpose: AttemptOptions['purpose'];
   readonly fields: AttemptOptions['fields'];
+  readonly guard: AttemptOptions['guard'];
   readonly isTransaction: boolean;
   readonly mayBeRestored: boolean;
   readonly lostHashes: readonly number[] | undefined;
@@ -61,8 +63,6 @@ export class AttemptControl implements StepScope {
   key: string | null = null;
   /** No further attempt begins. */
   isEnded = false;
-  /** An operator has asked for the next attempt. */
-  isRetried = false;
   /** The run has gone on without the end of the last attempt. */
   isAbandoned = false;
   /** Request that takes effect unless the attempt that is under way succeeds. */
@@ -73,6 +73,8 @@ export class AttemptControl implements StepScope {
   /** Of all these attempts. Null if they have written nothing. */
   write: StepWrite | null = null;
   #isRetryForbidden = false;
+  /** An operator has asked for an attempt that the guard forbids. */
+  #isPermitted = false;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
   readonly #isInner: boolean;
@@ -80,6 +82,8 @@ export class AttemptControl implements StepScope {
   #cancel: AbortController | null = null;
   /** Start of the attempt that is under way. Null during a pause. */
   #attemptAt: number | null = null;
+  /** Calls of the last attempt that has begun. */
+  #calls: AttemptCalls | null = null;
   #skipsPause = false;
   /** From the start of a pause until the run has a slot again. */
   #isPausing = false;
@@ -91,7 +95,7 @@ export class AttemptControl implements StepScope {
   #slotWait: PromiseWithResolvers<void> | null = null;
   #wake: (() => void) | null = null;
   /** Null until the first attempt has been called. */
-  #resolve: ((result: AttemptResult | null) => void) | null = null;
+  #resolve: ((result: StepOutcome | null) => void) | null = null;
   #cancelTimer: (() => void) | null = null;
 
   constructor(environment: KitEnvironment, name: string, options: AttemptOptions, run: ControlledRun) {
@@ -103,6 +107,7 @@ export class AttemptControl implements StepScope {
     this.name = name;
     this.purpose = purpose;
     this.fields = fields;
+    this.guard = options.guard;
     this.isTransaction = fields.type === 'tx';
     const { write, lostUndoHashes } = (purpose === 'step' ? null : run.journal.entries.get(name)) ?? {};
     this.lostHashes = purpose === 'undo' ? lostUndoHashes : write?.isLost === true ? write.onceHashes : undefined;
@@ -223,8 +228,8 @@ export class AttemptControl implements StepScope {
     this.endWaitForSlot();
   }
 
-  attemptBegins(): void {
-    this.isRetried = false;
+  attemptBegins(calls: AttemptCalls): void {
+    this.#calls = calls;
     this.hadChild = this.#run.journal.entries.get(this.name)?.hasChild === true;
     this.#attemptAt = this.#environment.now();
     this.#isPausing = false;
@@ -273,9 +278,17 @@ export class AttemptControl implements StepScope {
     return ended;
   }
 
-  /** Ends the present pause, or else the next one. */
-  retry(): void {
-    this.isRetried = true;
+  takePermission(): boolean {
+    const isPermitted = this.#isPermitted;
+    this.#isPermitted = false;
+    return isPermitted;
+  }
+
+  /**
+   * Ends the present pause, or else the next one. `isPermitted`: the operator has seen the stop.
+   */
+  retry(isPermitted: boolean): void {
+    this.#isPermitted ||= isPermitted && !this.hasBegun;
     this.#skipsPause = this.#wake === null && !this.#isPausing;
     // Like a first attempt, the next one does not wait behind the queued runs.
     this.#isPausing = false;
@@ -294,9 +307,9 @@ export class AttemptControl implements StepScope {
     this.settle = request;
     this.end();
     if (this.isTransaction) return;
-    const failure = { error: new Error('the last attempt has not ended'), isSettled: false, isAborted: false };
+    const failure = { error: new Error('the last attempt has not ended'), isKnown: false };
     const giveUp = (): void => {
-      if (this.#resolve !== null) this.#abandon(failure);
+      if (this.#resolve !== null) this.#abandon({ ...failure, hasUsedKey: this.#calls?.hasUsedKey === true });
     };
     this.#cancelTimer = this.#environment.after(PATIENCE_MS, giveUp, true);
   }
@@ -305,18 +318,18 @@ export class AttemptControl implements StepScope {
    * Resolves like `attempts`, with a failure if `settle` has waited too long for them, or with null
    * if the run has left them behind.
    */
-  watch(attempts: Promise<AttemptResult | null>, onLateSuccess: () => void): Promise<AttemptResult | null> {
-    const { promise, resolve, reject } = Promise.withResolvers<AttemptResult | null>();
+  watch(attempts: Promise<StepOutcome | null>, onLateSuccess: () => void): Promise<StepOutcome | null> {
+    const { promise, resolve, reject } = Promise.withResolvers<StepOutcome | null>();
     this.#resolve = resolve;
     if (this.isAbandoned) resolve(null);
     attempts.then((result) => {
-      if (this.isAbandoned && this.settle !== null && result !== null && 'result' in result) onLateSuccess();
+      if (this.isAbandoned && this.settle !== null && result !== null && 'value' in result) onLateSuccess();
       resolve(result);
     }, reject);
     return promise;
   }
 
-  #abandon(result: AttemptResult | null): void {
+  #abandon(result: StepOutcome | null): void {
     this.isAbandoned = true;
     this.#resolve?.(result);
   }

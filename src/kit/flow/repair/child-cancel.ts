@@ -6,7 +6,7 @@
  */
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
-import { currentStep } from '../../calls/open-requests.ts';
+import { currentStep } from '../../calls/attempt-calls.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';

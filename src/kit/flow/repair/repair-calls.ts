@@ -9,13 +9,15 @@ import { randomId } from '../../../base/random-id.ts';
 import { text } from '../../../client/codec.ts';
 import { createRevision, missing, modRevision } from '../../../client/txn.ts';
 import type { DeleteOperation, Guard, PutOperation } from '../../../client/txn.ts';
-import { KvorumError } from '../../../errors.ts';
+import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput, type RunReader, type ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, isKeylessDoubtOf, lostSteps, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
+import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
-import { refusalKey, requestsKey, type Repair, type RepairRefusal, type RepairRequest } from './repair-request.ts';
-import { conflict, HAS_FAILED, refusalOf } from './repair-rules.ts';
+import { blockedStep, isKeylessStop } from '../stop/run-stop.ts';
+import { refusalKey, requestsKey, WITHOUT_EFFECT } from './repair-request.ts';
+import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
+import { concernsUndo, conflict, refusalOf, restartRefusal } from './repair-rules.ts';
 
 interface StoredEntry {
   readonly value: string;
@@ -47,7 +49,7 @@ export interface RepairSettings {
   readonly environment?: ClientEnvironment | undefined;
 }
 
-/** Result of `cancel`, `retry`, `settle` and `restart`. */
+/** Result of `cancel`, `retry`, `settle`, `undo` and `restart`. */
 export interface RepairResult {
   /** False: the request is stored, and takes effect as soon as an instance can perform it. */
   readonly isApplied: boolean;
@@ -99,13 +101,16 @@ export async function repairRun(
     const description = await readRun(client, run);
     if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} ${NO_SUCH_RUN}` });
     if (startedAt !== undefined && startedAt !== description.startedAt) break;
-    if (keylessStep !== undefined && !isKeylessDoubtOf(keylessStep, description.reason)) break;
+    if (keylessStep !== undefined && !isKeylessStop(description.stop, keylessStep)) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
-    const refusal = refusalOf(description, action, fields.step);
+    const refusal =
+      refusalOf(description, action, fields.step) ??
+      (repair.action === 'restart' ? restartRefusal(description, repair.repeat ?? []) : null);
     if (refusal !== null) throw refuse(refusal);
-    const target = repair.action === 'settle' ? { isUndo: description.error !== null } : {};
-    if (repair.action === 'settle' && (repair.isUndo ?? target.isUndo) !== target.isUndo) break;
-    if (target.isUndo === true && fields.result !== undefined) throw refuse(conflict(HAS_FAILED));
+    const hasFailed = description.error !== null;
+    if (repair.action === 'settle' && (repair.hasFailed ?? hasFailed) !== hasFailed) break;
+    const target = repair.action === 'settle' ? { isUndo: concernsUndo(description, repair) } : {};
+    const blocked = action === 'retry' ? blockedStep(description.stop) : null;
     if (entry === null) continue;
     if ((description.requestedRepairs?.length ?? 0) >= MAX_REQUESTS) {
       throw refuse(conflict(`it has ${MAX_REQUESTS} requests without an answer. Start an instance of ${run.service}`));
@@ -113,12 +118,13 @@ export async function repairRun(
     const request: RepairRequest = {
       ...fields,
       ...target,
-      ...(lostSteps(description.reason).length > 0 && { isOfLoss: true }),
+      ...(description.stop?.kind === 'lostWrites' && { isOfLoss: true }),
+      ...(blocked !== null && { blockedStep: blocked }),
       ...(keylessStep !== undefined && { step: keylessStep }),
       run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run,
       ...(action !== 'restart' && { createRevision: entry.createRevision }),
     };
-    // An owner of 0.8.0 ignores the step of a retry, so the run must still be as it was read.
+    // The run may have come to another stop meanwhile.
     const isUnchanged =
       keylessStep === undefined ? [] : [modRevision(keys.run(run.flow, run.id)).is(entry.modRevision)];
     const commit =
@@ -143,7 +149,7 @@ export function newRequest(
   const { action } = repair;
   const fields = { action, author: checkPart('author', author), ...fieldsOf(repair) };
   const prefix = requestsKey(new ServiceKeys(service), { flow: checkPart('flow', flow), id: checkPart('id', id) });
-  return { key: `${prefix}${action}-${randomId(environment)}`, fields };
+  return { key: `${prefix}${fields.withoutEffect ? WITHOUT_EFFECT : action}-${randomId(environment)}`, fields };
 }
 
 /** Resolves with false if the owner has not answered in time. Rejects with its refusal. */
@@ -195,12 +201,17 @@ export function refusalError(
 }
 
 /** Validates the arguments, and copies them before the first `await`. */
-function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note'> {
+function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note' | 'withoutEffect'> {
   if (repair.action === 'cancel')
     return repair.reason === undefined ? {} : { note: checkNote('reason', repair.reason) };
+  if (repair.action === 'restart' && !Array.isArray(repair.repeat ?? []))
+    throw invalidOption('repeat', 'must be an array with the names of steps');
   if (repair.action !== 'settle') return {};
-  const { step, note, result } = repair;
-  return { step: checkPart('step', step), note: checkNote('note', note), result: asJson('result', result) };
+  const { step, note, result, withoutEffect = false } = repair;
+  if (typeof withoutEffect !== 'boolean' || (withoutEffect && result !== undefined))
+    throw invalidOption('withoutEffect', 'must be true or false, and excludes a result');
+  const fields = { step: checkPart('step', step), note: checkNote('note', note), result: asJson('result', result) };
+  return withoutEffect ? { ...fields, withoutEffect } : fields;
 }
 
 function checkNote(option: string, note: unknown): string {
@@ -228,7 +239,7 @@ async function restartCommit(
   const record: RunRecord = {
     run: restartedRunId(finished.row?.origin ?? finished.run, input),
     format: RUN_FORMAT,
-    ...startFields(),
+    ...startFields(given.input === null ? finished.askedVersion : undefined),
     input,
     at: Math.floor(given.at),
     mayRepeat: true,

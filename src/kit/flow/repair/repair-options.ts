@@ -21,12 +21,17 @@ export interface CancelOptions extends RepairOptions {
   readonly reason?: string | undefined;
 }
 
-/** Options of `service.settle`, which declares a step or its undo as done by hand. */
+/** Options of `service.settle`, which decides the outcome of a step or of its undo. */
 export interface SettleOptions extends RepairOptions {
-  /** Name of the step, as `run` shows it. If the run has failed, its undo is settled. */
+  /**
+   * Name of the step, as `run` shows it. If the run has failed, or is held after an irreversible
+   * step, the undo of the step is settled, unless you give `result` or `withoutEffect`.
+   */
   readonly step: string;
-  /** Value that the flow gets as the result of the step. An undo has none. */
+  /** The step has taken effect with this result. The flow gets it, or in a failed run the undo. */
   readonly result?: unknown;
+  /** The step has had no effect, and can no longer have one. The flow gets its last error. */
+  readonly withoutEffect?: boolean | undefined;
   /** Work that replaces the step or undo. Up to 500 bytes. */
   readonly note: string;
 }
@@ -35,13 +40,22 @@ export interface SettleOptions extends RepairOptions {
 export interface RestartOptions<Input> extends RepairOptions {
   /** Default: the input of the run. */
   readonly input?: Input | undefined;
+  /** The `lastingSteps` of the run. The restart is refused unless you name them all. */
+  readonly repeat?: readonly string[] | undefined;
 }
 
 const OPTIONS = {
   cancel: { author: true, reason: true } satisfies OptionNames<CancelOptions>,
   retry: { author: true } satisfies OptionNames<RepairOptions>,
-  settle: { author: true, step: true, result: true, note: true } satisfies OptionNames<SettleOptions>,
-  restart: { author: true, input: true } satisfies OptionNames<RestartOptions<unknown>>,
+  undo: { author: true } satisfies OptionNames<RepairOptions>,
+  settle: {
+    author: true,
+    step: true,
+    result: true,
+    withoutEffect: true,
+    note: true,
+  } satisfies OptionNames<SettleOptions>,
+  restart: { author: true, input: true, repeat: true } satisfies OptionNames<RestartOptions<unknown>>,
 };
 
 export async function repairOwnRun(

@@ -12,16 +12,19 @@ import type { RunRepair } from '../record/run-description.ts';
 export type Repair =
   | { readonly action: 'cancel'; readonly reason?: string | undefined }
   | { readonly action: 'retry' }
+  | { readonly action: 'undo' }
   | {
       readonly action: 'settle';
       readonly step: string;
       readonly result?: unknown;
       readonly note: string;
-      /** Whether the undo is meant, or the step. Default: the undo if the run has failed. */
-      readonly isUndo?: boolean | undefined;
+      /** The step has had no effect, so it fails. */
+      readonly withoutEffect?: boolean | undefined;
+      /** Whether the run had failed when the operator looked at it. Default: as it is now. */
+      readonly hasFailed?: boolean | undefined;
     }
   /** Without the property `input`, the run gets the input that it had. */
-  | { readonly action: 'restart'; readonly input?: unknown };
+  | { readonly action: 'restart'; readonly input?: unknown; readonly repeat?: readonly string[] | undefined };
 
 export type RepairAction = Repair['action'];
 
@@ -40,8 +43,11 @@ export interface RepairRequest {
   readonly run: string;
   /** Name in the journal, without `encodeURIComponent`. A retry with it repeats no other step. */
   readonly step?: string;
-  /** The run had failed, so `settle` concerns the undo of the step. */
+  /** `settle` concerns the undo of the step. */
   readonly isUndo?: boolean;
+  readonly withoutEffect?: true;
+  /** The caller has seen this step wait for an operator. Only such a retry permits its attempt. */
+  readonly blockedStep?: string;
   /** The caller has seen the run held for lost writes. Only such a request may end that hold. */
   readonly isOfLoss?: true;
   readonly result?: unknown;
@@ -59,7 +65,11 @@ export interface RepairRefusal {
 /** Due time in the key of a request. It sorts before all digits, and is a number for JavaScript. */
 export const NEVER = '+Infinity';
 
-const ACTIONS = ['cancel', 'retry', 'settle', 'restart', 'continue'] as const;
+const ACTIONS = ['cancel', 'retry', 'settle', 'undo', 'restart', 'continue'] as const;
+/**
+ * Replaces `settle` in the key of a request `withoutEffect`, which 0.10.0 would take for a success.
+ */
+export const WITHOUT_EFFECT = 'refuse';
 
 /** Prefix of the requests for a run. `ACTION-ID` follows, so that the audit log has the action. */
 export function requestsKey(keys: ServiceKeys, { flow, id }: RunName): string {
@@ -73,7 +83,8 @@ function requestName(request: string): string {
 
 /** Returns the action of a request by its key. Null for an action of a newer version. */
 export function actionOf(request: string): RunRepair['action'] | null {
-  return ACTIONS.find((action) => requestName(request).startsWith(`${action}-`)) ?? null;
+  const [name] = requestName(request).split('-', 1);
+  return name === WITHOUT_EFFECT ? 'settle' : (ACTIONS.find((action) => action === name) ?? null);
 }
 
 /** Key that tells the caller why its request was refused. It expires like the record of a run. */

@@ -13,8 +13,9 @@ import { KvorumError } from '../../../errors.ts';
 import { joined } from '../../keys.ts';
 import { doneKey, insertDone, isDone, UNDATED } from '../../tx/done.ts';
 import type { Transaction } from '../../tx/types.ts';
+import { isUnresolved } from '../journal-entry.ts';
 import type { RunRepair } from '../record/run-description.ts';
-import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
+import { bytesOf, MAX_RUN_BYTES, type StoredValue } from '../records.ts';
 import type { AttemptOptions, StepOutcome } from '../run/attempts/attempt-types.ts';
 import type { Journal } from '../run/journal/journal.ts';
 import type { LostWrites } from '../run/journal/lost-writes.ts';
@@ -22,15 +23,18 @@ import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { stepsToUndo } from '../run/end/undo.ts';
-import { hasLaterSteps, heldStep, reopenStep } from '../run/steps/uncaught-doubts.ts';
-import { dropMessage, heldWait } from '../run/waits/invalid-messages.ts';
+import { resolveStep } from '../run/end/unresolved-steps.ts';
+import { hasLaterSteps, reopenStep } from '../run/steps/uncaught-errors.ts';
+import { dropMessage } from '../run/waits/invalid-messages.ts';
+import { blockedStep, type RunStop } from '../stop/run-stop.ts';
+import { reasonOfStop } from '../stop/stop-reason.ts';
 import { AttemptControl, type ControlledRun } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 import type { RepairRefusal } from './repair-request.ts';
 import type { RequestReader } from './request-reader.ts';
 import { restoredError } from '../stored-error.ts';
-import { conflict, HAS_FAILED, hasOpenChildren, IS_UNDONE } from './repair-rules.ts';
+import { conflict, HAS_FAILED, hasOpenChildren, IS_UNDONE, NOT_PAST_RETURN } from './repair-rules.ts';
 
 interface RepairedRun extends OwnedRun, ControlledRun {
   readonly journal: Journal;
@@ -48,6 +52,7 @@ interface RepairedRun extends OwnedRun, ControlledRun {
   report(error: unknown): void;
   /** Puts the failure into the journal. */
   cancel(error: CancelledError): void;
+  releaseUndos(): void;
 }
 
 /** Number of repairs that the record of a run keeps. Retries leave first. */
@@ -115,12 +120,16 @@ export class RunRepairs {
     for (const control of this.#controls.values()) control.endWaits(error);
   }
 
-  /** The journal was loaded, and the function is called next. `isRetry`: that answers a retry. */
-  begin(isRetry: boolean): void {
+  /**
+   * The journal was loaded with this stop, and the function is called next. That may be a retry.
+   */
+  begin(stop: RunStop | undefined): void {
+    const isRetry = stop !== undefined && !isLiftedByRequest(stop) && blockedStep(stop) === null;
     this.moved();
     const { record, entries } = this.#run.journal;
     const [next] = record.failure === undefined ? [] : stepsToUndo(entries);
-    if (next?.[1].type === 'tx') this.#begunUndo = next[0];
+    // No undo begins before an operator has released it.
+    if (next?.[1].type === 'tx' && stop?.kind !== 'pointOfNoReturn') this.#begunUndo = next[0];
     const { lostWrites } = this.#run;
     const retries = this.#requests.waiting.filter((request) =>
       lostWrites === undefined ? isRetry && request.action === 'retry' : this.#retriesLoss(request),
@@ -154,34 +163,40 @@ export class RunRepairs {
     if (cancel !== undefined) this.#perform(cancel, true);
   }
 
-  /** The run is held. Returns true if a retry has dropped the message that was the cause. */
-  dropInvalidMessage(): boolean {
+  /**
+   * The run is held. Returns true if a request has removed the cause, so that it is loaded again.
+   */
+  liftHold(stop: RunStop): boolean {
     const { journal } = this.#run;
-    const wait = heldWait(journal);
-    const requests = this.#requests.waiting.filter(({ action, step }) => action === 'retry' && step === undefined);
-    if (wait === null || requests.length === 0) return false;
-    dropMessage(journal, wait);
-    for (const request of requests) this.#apply(request);
-    return true;
-  }
-
-  /** The run is held. Returns true if a request has opened the step whose error was the cause. */
-  reopenHeldStep(): boolean {
-    const name = heldStep(this.#run.journal);
-    const requests = this.#requests.waiting.filter((request) => this.#reopens(request));
-    if (name === null || requests.length === 0) return false;
-    reopenStep(this.#run.journal, name);
+    const request = this.#requests.waiting.find((each) => this.#lifts(each, stop));
+    if (request === undefined) return false;
+    if (request.action === 'undo') this.#run.releaseUndos();
+    else if (stop.kind === 'invalidMessage') dropMessage(journal, stop.wait);
+    else if ('step' in stop && stop.step !== undefined) {
+      // Parallel steps may have failed for the same cause.
+      const others = [...journal.entries].filter(
+        ([name, { isExhausted }]) => request.action === 'retry' && isExhausted && !hasLaterSteps(journal, name),
+      );
+      for (const name of new Set([joined(stop.step), ...others.map(([other]) => other)]))
+        reopenStep(journal, name, this.#run.now());
+    }
+    // Without a step, a retry only replays the run, which stays held unless its function goes on.
+    if (request.action === 'undo' || stop.kind !== 'pointOfNoReturn' || stop.step !== undefined) journal.resume();
     // A settle stays, and meets the open step before its next attempt.
-    for (const request of requests) if (request.action === 'retry') this.#apply(request);
+    const same = this.#requests.waiting.filter((each) => each.action === request.action && this.#lifts(each, stop));
+    if (request.action !== 'settle') for (const each of same) this.#apply(each);
     return true;
   }
 
-  #reopens({ action, step = '', run }: ReceivedRequest): boolean {
-    const { journal } = this.#run;
-    const name = heldStep(journal);
-    if (name === null) return false;
-    if (action === 'retry') return step === '' && !hasLaterSteps(journal, name);
-    return action === 'settle' && joined(step) === name && run === journal.record.run;
+  /** Whether the request waits until the replay has come to this stop again. */
+  #lifts({ action, step, run, isUndo }: ReceivedRequest, stop: RunStop | undefined): boolean {
+    if (stop === undefined || !isLiftedByRequest(stop)) return false;
+    if (action === 'undo') return stop.kind === 'pointOfNoReturn' && run === this.#run.journal.record.run;
+    if (action === 'settle')
+      return 'step' in stop && step === stop.step && !isUndo && run === this.#run.journal.record.run;
+    const isFinal =
+      (stop.kind === 'uncaughtDoubt' && stop.hasLaterSteps) || (stop.kind === 'pointOfNoReturn' && stop.isFinal);
+    return action === 'retry' && step === undefined && isFinal !== true;
   }
 
   /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
@@ -231,13 +246,26 @@ export class RunRepairs {
       this.#refuse(request, conflict(`${what} has succeeded meanwhile. Reverse what you have done by hand`));
       return found;
     }
-    if (purpose !== 'step') this.#settleUndo(name, request);
-    else if (request.isUndo === true) return { ...found, onRecorded: () => this.#settleUndo(name, request) };
-    else {
-      const value = request.result === undefined ? {} : { result: request.result };
-      return { value, isSettled: found.isSettled, onRecorded: () => this.#apply(request) };
+    const isOfUndo =
+      purpose === 'undo' || (request.isUndo === true && this.#run.journal.entries.get(name)?.isUnresolved !== true);
+    if (isOfUndo) {
+      if (purpose === 'step') return { ...found, onSettled: () => this.#settleUndo(name, request) };
+      this.#settleUndo(name, request);
+      return found;
     }
-    return found;
+    const onSettled = (): void => this.#settledStep(name, request);
+    if (request.withoutEffect === true) return { ...found, isKnown: true, isExhausted: false, onSettled };
+    // The operator has asked the provider about a step that waited for that. Otherwise a request
+    // may still be under way, and the undo has to wait for it.
+    const isKnown = found.isKnown || purpose === 'repetition' || control.guard?.isBlocked === true;
+    return { value: valueOfSettle(request), isKnown, hasUsedKey: found.hasUsedKey === true, onSettled };
+  }
+
+  /** Called when the journal has the outcome that an operator has given to a step. */
+  #settledStep(name: string, request: ReceivedRequest): void {
+    const { journal } = this.#run;
+    if (request.withoutEffect !== true) journal.set(name, { ...journal.step(name)!, isSettled: true });
+    this.#apply(request);
   }
 
   /** An attempt that `settle` has abandoned has succeeded after all. */
@@ -249,10 +277,10 @@ export class RunRepairs {
 
   #perform(request: ReceivedRequest, isAtRest: boolean): void {
     const { lostWrites } = this.#run;
-    const isOfHold = request.action === 'retry' || request.action === 'settle';
+    const isOfHold = request.action === 'retry' || request.action === 'settle' || request.action === 'undo';
     if (lostWrites !== undefined && (isOfHold || (request.action === 'cancel' && lostWrites.hasEnded)))
       return this.#repairLoss(request, lostWrites);
-    if (this.#reopens(request)) return;
+    if (this.#lifts(request, this.#run.journal.halt?.stop)) return;
     switch (request.action) {
       case 'cancel':
         if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request);
@@ -261,6 +289,10 @@ export class RunRepairs {
         return request.step === undefined ? this.#retry(request, isAtRest) : this.#retryStep(request, isAtRest);
       case 'settle':
         return this.#settle(request, isAtRest);
+      case 'undo':
+        // A second request succeeds, like a second cancel.
+        if (this.#run.journal.record.areUndosReleased === true) return this.#acknowledge(request);
+        return this.#refuse(request, conflict(NOT_PAST_RETURN));
       case 'restart':
       case 'continue':
         // The caller has written the effect itself.
@@ -270,16 +302,17 @@ export class RunRepairs {
 
   /** Performs or refuses a request that meets lost writes, unless it has to wait. */
   #repairLoss(request: ReceivedRequest, lostWrites: LostWrites): void {
-    const { reason, hasEnded } = lostWrites;
+    const { stop, hasEnded } = lostWrites;
     const { action, isOfLoss, isUndo = false, step = '', result, revision } = request;
     const { record } = this.#run.journal;
     // A cancel changes the meaning of a settle, so the cancel comes first.
     const mustWait = lostWrites.isRepeating || lostWrites.expectsRepetition || (this.isCancelDue && !hasEnded);
-    if (reason === null || mustWait || this.#retriesLoss(request)) return;
+    if (stop === null || mustWait || this.#retriesLoss(request)) return;
     // A request in the snapshot was made without knowing of the loss.
     if (action !== 'settle' || isOfLoss !== true || isUndo !== (record.failure !== undefined))
-      return this.#refuse(request, conflict(`it is held: ${reason}`));
-    if (result !== undefined) return this.#refuse(request, conflict('a lost transaction is settled without a result'));
+      return this.#refuse(request, conflict(`it is held: ${reasonOfStop(stop)}`));
+    if (result !== undefined || request.withoutEffect)
+      return this.#refuse(request, conflict('a lost transaction is settled without a result'));
     const name = joined(step);
     const skipsUndo = lostWrites.skipsUndo(name);
     if (!lostWrites.settle(name, revision))
@@ -301,9 +334,8 @@ export class RunRepairs {
   }
 
   #retry(request: ReceivedRequest, isAtRest: boolean): void {
-    // See `dropInvalidMessage`.
-    if (heldWait(this.#run.journal) !== null) return;
-    if (heldStep(this.#run.journal) !== null) return this.#refuse(request, conflict(this.#run.journal.halt!.reason));
+    const { halt } = this.#run.journal;
+    if (halt !== null && isLiftedByRequest(halt.stop)) return this.#refuse(request, conflict(halt.reason));
     const controls = [...this.#controls.values()];
     const [first] = controls;
     if (first !== undefined && controls.every(({ longAttemptMs }) => longAttemptMs !== null)) {
@@ -314,20 +346,32 @@ export class RunRepairs {
         conflict(`an attempt of ${what} has been under way for ${seconds} s. Wait for it, or settle it`),
       );
     } else if (first !== undefined) {
-      for (const control of controls) control.retry();
+      // A replay may reach the step of the stop later than another step.
+      if (
+        request.blockedStep !== undefined &&
+        !this.#controls.has(joined(request.blockedStep)) &&
+        this.#isComing(request.blockedStep, isAtRest)
+      )
+        return;
+      for (const control of controls) control.retry(decodeURIComponent(control.name) === request.blockedStep);
       this.#apply(request);
     } else if (isAtRest && this.#run.openSteps.length === 0 && !this.#run.machine.isDecided) {
       this.#refuse(request, conflict('none of its steps is being tried'));
     }
   }
 
+  #isComing(step: string, isAtRest: boolean): boolean {
+    return this.#run.journal.record.failure === undefined && (!isAtRest || this.#run.openSteps.includes(joined(step)));
+  }
+
   /** The run may have reached a later step meanwhile, which is not safe to repeat. */
   #retryStep(request: ReceivedRequest, isAtRest: boolean): void {
     const control = this.#controls.get(joined(request.step!));
     if (control !== undefined) {
-      control.retry();
+      control.retry(true);
       this.#apply(request);
-    } else if (isAtRest) this.#refuse(request, conflict(`it is no longer at the step ${request.step!}`));
+    } else if (isAtRest && !this.#run.machine.isDecided)
+      this.#refuse(request, conflict(`it is no longer at the step ${request.step!}`));
   }
 
   #settle(request: ReceivedRequest, isAtRest: boolean): void {
@@ -335,17 +379,25 @@ export class RunRepairs {
     const refusal = this.#settleRefusal(name, request);
     const control = this.#controls.get(name);
     const { journal, openSteps } = this.#run;
+    const entry = journal.entries.get(name);
     if (refusal !== null) this.#refuse(request, refusal);
     else if (control !== undefined) {
       // A second request waits for the outcome of the first one.
       if (control.settle !== null) return;
+      // The operator cannot know its outcome, and the flow may react to the error with a payment.
+      if (request.withoutEffect === true && control.hasBegun && !control.isHanging && !control.isTransaction) {
+        const remedy = 'Wait until it has ended or has hung for a minute, and ask the provider again';
+        return this.#refuse(request, conflict(`an attempt of its step ${request.step!} is under way. ${remedy}`));
+      }
       this.#take(request);
       control.endFor(request);
     } else if (openSteps.includes(name) || name === this.#begunUndo) return;
-    else if (request.isUndo === true) {
-      const undo = journal.entries.get(name)?.undo;
-      if (undo === 'open' || undo === 'unknown') this.#settleUndo(name, request);
-      else this.#refuse(request, conflict(`its step ${request.step!} has no undo that is left to do`));
+    else if (request.isUndo === true && (entry?.undo ?? 'done') !== 'done') this.#settleUndo(name, request);
+    else if (entry !== undefined && isUnresolved(entry) && journal.record.failure !== undefined) {
+      resolveStep(journal, name, request.withoutEffect === true ? null : valueOfSettle(request));
+      this.#settledStep(name, request);
+    } else if (request.isUndo === true) {
+      this.#refuse(request, conflict(`its step ${request.step!} has no undo that is left to do`));
     } else if (isAtRest) {
       const open = openSteps.length === 0 ? '' : `. It is at: ${openSteps.map(decodeURIComponent).join(', ')}`;
       this.#refuse(request, { code: 'ERR_NOT_FOUND', message: `it is not at the step ${request.step!}${open}` });
@@ -353,15 +405,23 @@ export class RunRepairs {
   }
 
   /** Returns null unless the run has changed since the operator has looked at it. */
-  #settleRefusal(name: string, { run, step, isUndo = false, result }: ReceivedRequest): RepairRefusal | null {
-    const { record, entries, bytes } = this.#run.journal;
+  #settleRefusal(
+    name: string,
+    { run, step, isUndo = false, result, withoutEffect }: ReceivedRequest,
+  ): RepairRefusal | null {
+    const { record, entries, bytes, halt } = this.#run.journal;
     if (run !== record.run) return conflict('it has continued as new meanwhile');
     const children = entries.get(name)?.children;
-    if (children !== undefined && children.succeeded === undefined) return conflict(hasOpenChildren(step!));
+    const isWaiver = isUndo && halt?.stop.kind === 'pointOfNoReturn';
+    if (children !== undefined && children.succeeded === undefined && !isWaiver)
+      return conflict(hasOpenChildren(step!));
     if (isUndo) return null;
-    if (record.failure !== undefined) return conflict(HAS_FAILED);
     const entry = entries.get(name);
-    if (entry?.order !== undefined) {
+    if (record.failure !== undefined) {
+      // Without a result, the undo of the step might reverse nothing.
+      const isDecision = result !== undefined || withoutEffect === true || entry?.undo === undefined;
+      if (entry === undefined || !isUnresolved(entry) || !isDecision) return conflict(HAS_FAILED);
+    } else if (entry?.order !== undefined) {
       return conflict(`its step ${step!} has ${entry.error === undefined ? 'succeeded' : 'failed'} meanwhile`);
     }
     const isTooLarge = result !== undefined && bytes + bytesOf(JSON.stringify(result)) + ENTRY_BYTES > MAX_RUN_BYTES;
@@ -370,10 +430,10 @@ export class RunRepairs {
 
   #settleUndo(name: string, request: ReceivedRequest): void {
     const { journal } = this.#run;
-    const { undoError: _undoError, ...entry } = journal.entries.get(name)!;
+    const { undoError: _error, undoBackOff: _pause, ...entry } = journal.effect(name)!;
     const now = this.#run.now();
     if (entry.undo !== undefined)
-      journal.set(name, { ...entry, undo: 'done', undoAt: entry.undoAt ?? now, undoEnd: now });
+      journal.set(name, { ...entry, undo: 'done', isSettled: true, undoAt: entry.undoAt ?? now, undoEnd: now });
     this.#apply(request);
   }
 
@@ -391,7 +451,7 @@ export class RunRepairs {
         const stored = await transaction!(work, { key, shard });
         const hasCommitted = !(await transaction!((tx) => isDone(tx, mark), { shard }));
         const value = stored === undefined ? {} : { result: stored };
-        return { ...(hasCommitted ? { value } : failure), isSettled: true };
+        return { ...(hasCommitted ? { value } : failure), isKnown: true };
       } catch (error) {
         if (KvorumError.is(error, 'ERR_SHARD_LOST')) shard.release();
         else this.#run.report(error);
@@ -404,13 +464,14 @@ export class RunRepairs {
   /** Called when the journal has the effect of the request. */
   #apply(request: ReceivedRequest): void {
     const { journal } = this.#run;
-    const { action, author, principal, step, note } = request;
+    const { action, author, principal, step, note, withoutEffect } = request;
     const repair: RunRepair = {
       action,
       at: this.#run.now(),
       ...(principal === null ? { author } : { author: principal, isAuthenticated: true, claimedAuthor: author }),
       ...(step !== undefined && { step }),
       ...(note !== undefined && { note }),
+      ...(withoutEffect && { withoutEffect }),
     };
     journal.setRepairs([...withRoom(journal.record.repairs ?? []), repair]);
     this.#acknowledge(request);
@@ -434,6 +495,15 @@ export class RunRepairs {
   #take(request: ReceivedRequest): void {
     this.#requests.waiting = this.#requests.waiting.filter((each) => each !== request);
   }
+}
+
+/** Whether only the end of a replay can perform the requests for this stop: see `liftHold`. */
+function isLiftedByRequest({ kind }: RunStop): boolean {
+  return kind === 'invalidMessage' || kind === 'uncaughtDoubt' || kind === 'pointOfNoReturn';
+}
+
+function valueOfSettle({ result }: ReceivedRequest): StoredValue {
+  return result === undefined ? {} : { result };
 }
 
 function withRoom(repairs: readonly RunRepair[]): readonly RunRepair[] {

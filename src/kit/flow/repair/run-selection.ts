@@ -2,10 +2,11 @@
 import type { Client } from '../../../client/index.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { ServiceKeys } from '../../keys.ts';
-import { finalState, type RunName } from '../record/describe-run.ts';
+import { finalState, lastingStepsOf, type RunName } from '../record/describe-run.ts';
 import type { RunState } from '../record/run-description.ts';
 import { listRuns } from '../record/run-list.ts';
-import { isKeylessDoubtOf, type FinishedRun, type RunRecord } from '../records.ts';
+import type { FinishedRun, RunRecord } from '../records.ts';
+import { isKeylessStop } from '../stop/run-stop.ts';
 
 export interface RunFilter {
   readonly flow?: string | undefined;
@@ -21,6 +22,8 @@ export interface RunFilter {
 export interface SelectedRun extends RunName {
   readonly state: RunState;
   readonly startedAt: number | null;
+  /** Of an ended run: see `RunDescription`. */
+  readonly lastingSteps?: readonly string[];
   /** The run has failed or was cancelled, so `settle` concerns an undo. */
   readonly hasFailed: boolean;
   /** The error of a finished run, or why an unfinished run is not well. */
@@ -39,7 +42,18 @@ export async function selectEndedRuns(client: Client, service: string, filter: R
     const state = finalState(record);
     if (error === undefined || state !== (filter.state ?? state) || (filter.isFailed && state !== 'failed')) continue;
     if (at < (filter.since ?? 0)) continue;
-    found.push([at, { flow, id, state, startedAt: started, hasFailed: true, reason: error.message }]);
+    found.push([
+      at,
+      {
+        flow,
+        id,
+        state,
+        startedAt: started,
+        hasFailed: true,
+        reason: error.message,
+        lastingSteps: lastingStepsOf(record),
+      },
+    ]);
   }
   return found.toSorted(([a], [b]) => a - b).map(([, run]) => run);
 }
@@ -54,7 +68,7 @@ export async function selectOpenRuns(client: Client, service: string, filter: Ru
   });
   const { keylessStep } = filter;
   const selected = runs
-    .filter(({ reason }) => keylessStep === undefined || isKeylessDoubtOf(keylessStep, reason))
+    .filter(({ stop }) => keylessStep === undefined || isKeylessStop(stop, keylessStep))
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
     .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
   return await inParallel(selected, async ({ flow, id, state, startedAt, reason }) => {

@@ -33,6 +33,8 @@ export function checkEffect({ type }: RunEffect, facts: RunFacts): void {
   if (type === 'undo') {
     runInvariant(facts.failure !== null, 'only a failed run is undone');
     runInvariant(!facts.hasOpenStep && !facts.hasOpenChildren, 'no undo begins while a step or child is open');
+    runInvariant(!facts.hasUnresolvedStep, 'no undo begins while the outcome of a step is unknown');
+    runInvariant(facts.undoStop === null || facts.undos === 'none', 'no undo passes a point of no return');
     runInvariant(!facts.replay.owesResults || facts.undos === 'none', 'no undo begins before the stored results');
   }
 }

@@ -13,26 +13,29 @@
  *     running → draining → ending → left
  *                  │  ▲──────┘ the failure is stored
  *                  ▼
- *               undoing → left
+ *     resolving ⇄ held → undoing → left
  *
  * Invariant: no effect ends a wait of the journal, fails the run or finishes it while the replay is
  * incomplete, except that a run that has failed already may be undone and finished. No undo begins
- * while the function lacks a stored result. No undo begins, and no run ends, while a child is open.
- * `checkEffect` of run-invariants.ts checks each effect for this.
+ * while the function lacks a stored result. No undo begins, and no run ends, while a child is open
+ * or the outcome of a step is unknown. `checkEffect` of run-invariants.ts checks each effect for
+ * this.
  */
+import type { RunStop } from '../stop/run-stop.ts';
 
 /**
  * - `replaying`: the function gets the results of the journal.
- * - `held`: the code does not fit the journal, has a bug, or has not caught the error of a step
- *   that may have taken effect. The run is replayed from time to time. A "stuck" run is no phase:
+ * - `held`: the code does not fit the journal, has a bug, or cannot go on after a point of no
+ *   return. The run is replayed from time to time. A "stuck" run is no phase:
  *   it waits in a step or undo, or has left the memory.
  * - `running`: the function begins new steps and waits.
  * - `draining`: the function has ended or the run has failed, and open steps may end.
  * - `ending`: the outcome of the function is being stored. A cancel comes too late.
+ * - `resolving`: the run has failed, and finds out the outcomes of the steps that were open.
  * - `undoing`: the undos run, and the end of the run follows them.
  * - `left`: the run is not in the memory any more.
  */
-export type RunPhase = 'replaying' | 'held' | 'running' | 'draining' | 'ending' | 'undoing' | 'left';
+export type RunPhase = 'replaying' | 'held' | 'running' | 'draining' | 'ending' | 'resolving' | 'undoing' | 'left';
 
 export interface ReplayFacts {
   /** The function has repeated all calls of the journal ("positions"), and has their results. */
@@ -43,21 +46,14 @@ export interface ReplayFacts {
   readonly isStill: boolean;
   /** The function lacks a stored result, so its variables may not be those of the run. */
   readonly owesResults: boolean;
-  /**
-   * The replay has skipped a call that newer code has added (`added: 'skip'`), because the run
-   * seemed to be past it. That has turned out to be wrong.
-   */
-  readonly isMisled: boolean;
   /** Why an incomplete replay cannot continue. Null while it may. */
   readonly mismatch: string | null;
-  /** See `ServiceOptions.strict`. Such a replay can also have a mismatch beside an open wait. */
-  readonly isExact: boolean;
 }
 
 /** See lost-writes.ts. */
 export interface LossFacts {
   /** Null if all lost writes have been repaired. */
-  readonly reason: string | null;
+  readonly stop: RunStop | null;
   /** A retry is executing a step again. */
   readonly isRepeating: boolean;
   /** The replay may still reach a step that a retry has to execute. */
@@ -73,11 +69,16 @@ export interface RunFacts {
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
   readonly undos: 'none' | 'declared' | 'missing';
   /**
-   * A step that the run has begun, and that the function has not reached because it awaits a
-   * promise of its own. Only the code knows whether the step has an undo by now. Null if there is
-   * none. Read only if the run has failed.
+   * A step that the run has begun, and that the function has not reached. Only the code knows
+   * whether the step has an undo by now. Read only if the run has failed, like the next three.
    */
   readonly unreachedStep: string | null;
+  /** The outcome of a step is unknown. */
+  readonly hasUnresolvedStep: boolean;
+  /** An irreversible step has taken effect, or may have, and no operator has released the undos. */
+  readonly mayHoldUndos: boolean;
+  /** Present if such a step is known to have taken effect. */
+  readonly undoStop: RunStop | null;
   readonly hasOpenStep: boolean;
   /** All open steps are between two attempts. */
   readonly isBackingOff: boolean;
@@ -98,30 +99,30 @@ export interface RunFacts {
 /**
  * - `advance`: ends the waits whose message or time has come, and stores the journal.
  * - `advanceAdded`: like `advance`, for waits with `added: 'run'` during a replay. The run keeps a
- *   due timer, since the next owner may have code without these waits. With `holdReason`, the run
+ *   due timer, since the next owner may have code without these waits. With `stop`, the run
  *   is held until the end of a wait lets its replay continue.
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
  * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
- * - `replayAgain`: stores what the replay has found out, and calls the function anew.
  * - `reload`: stores the journal, and calls the function again.
- * - `hold`: stores the reason, and replays the run later.
+ * - `hold`: stores the stop, and replays the run later.
  * - `cancel`: performs the due cancel.
  * - `giveUp`: stores the failure of the run, and then ends the steps that back off.
  * - `conclude`: finishes the run, continues it as new, or stores its failure.
+ * - `resolve`: repeats the steps of a failed run until their outcomes are known.
  * - `undo`: undoes the steps and finishes the run. `stick`: stores that an undo is missing.
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
-  | { readonly type: 'advance' | 'advanceInner' | 'closeChildren' | 'replayAgain' | 'reload' }
-  | { readonly type: 'advanceAdded'; readonly holdReason?: string }
-  | { readonly type: 'cancel' | 'giveUp' | 'conclude' | 'undo' | 'stick' | 'handOver' }
-  | { readonly type: 'hold'; readonly reason: string };
+  | { readonly type: 'advance' | 'advanceInner' | 'closeChildren' | 'reload' }
+  | { readonly type: 'advanceAdded'; readonly stop?: RunStop }
+  | { readonly type: 'cancel' | 'giveUp' | 'conclude' | 'resolve' | 'undo' | 'stick' | 'handOver' }
+  | { readonly type: 'hold'; readonly stop: RunStop };
 
 export class RunMachine {
   #phase: RunPhase = 'replaying';
   #hasReturned = false;
-  /** Set if the error of the function must not fail the run: see `isBug` and uncaught-doubts.ts. */
-  #holdReason: string | null = null;
+  /** Set if the error of the function must not fail the run: a mistake, for example. */
+  #stop: RunStop | null = null;
 
   get phase(): RunPhase {
     return this.#phase;
@@ -161,15 +162,15 @@ export class RunMachine {
     if (this.#phase === 'held') this.#phase = 'replaying';
   }
 
-  /** The function has returned or thrown. With a reason, the run is held instead of failing. */
-  returned(holdReason: string | null): void {
+  /** The function has returned or thrown. With a stop, the run is held instead of failing. */
+  returned(stop: RunStop | null): void {
     this.#hasReturned = true;
-    this.#holdReason ??= holdReason;
+    this.#stop ??= stop;
   }
 
-  /** `conclude` has stored the failure of the run. */
+  /** `conclude` has stored the failure of the run, or `resolve` has ended. */
   failed(): void {
-    if (this.#phase === 'ending') this.#phase = 'draining';
+    if (this.#phase === 'ending' || this.#phase === 'resolving') this.#phase = 'draining';
   }
 
   left(): void {
@@ -180,36 +181,37 @@ export class RunMachine {
   decide(facts: RunFacts): RunEffect | null {
     if (this.isDecided) return null;
     if (facts.lostWrites !== undefined) return this.#awaitRepair(facts.lostWrites, facts);
-    if (facts.failure !== null && facts.hasOpenChildren) return this.#closeChildren(facts);
-    const hasEnded = facts.failure !== null || (this.#hasReturned && this.#holdReason === null);
+    // The children would undo their steps, too.
+    if (facts.failure !== null && facts.hasOpenChildren && !facts.mayHoldUndos) return this.#closeChildren(facts);
+    const hasEnded = facts.failure !== null || (this.#hasReturned && this.#stop === null);
     if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
     if (facts.isStopping) return facts.hasOpenStep ? null : { type: 'handOver' };
-    if (facts.replay.isMisled) return facts.hasOpenStep ? null : { type: 'replayAgain' };
     if (facts.failure !== null) return this.#replayFailed(facts);
     if (facts.isCancelDue) return null;
     if (!facts.replay.isComplete) return this.#replay(facts);
-    if (this.#holdReason !== null) return facts.hasOpenStep ? { type: 'advanceInner' } : this.#hold(this.#holdReason);
+    if (this.#stop !== null && !facts.hasOpenStep) return this.#hold(this.#stop);
     this.#phase = 'running';
+    if (this.#stop !== null) return { type: 'advanceInner' };
     return facts.replay.takesNewResults ? { type: 'advance' } : null;
   }
 
-  #awaitRepair({ reason, isRepeating, expectsRepetition }: LossFacts, { isStopping }: RunFacts): RunEffect | null {
+  #awaitRepair({ stop, isRepeating, expectsRepetition }: LossFacts, { isStopping }: RunFacts): RunEffect | null {
     if (isRepeating) return null;
     if (isStopping) return { type: 'handOver' };
-    if (reason !== null) return expectsRepetition ? null : this.#hold(reason);
+    if (stop !== null) return expectsRepetition ? null : this.#hold(stop);
     this.resumed();
     return { type: 'reload' };
   }
 
   #replay({ replay, hasOpenStep, hasOpenWait }: RunFacts): RunEffect | null {
-    const reason = hasOpenStep ? null : replay.mismatch;
-    if (!hasOpenWait) return reason === null ? null : this.#hold(reason);
-    if (replay.isExact && reason !== null) {
+    const stop = hasOpenStep || replay.mismatch === null ? null : mismatchStop(replay.mismatch);
+    if (!hasOpenWait) return stop === null ? null : this.#hold(stop);
+    if (stop !== null) {
       this.#phase = 'held';
-      return { type: 'advanceAdded', holdReason: reason };
+      return { type: 'advanceAdded', stop };
     }
     // Each load of a held run needs 10 s to find its mismatch again.
-    if (!replay.isExact || replay.isStill) this.#phase = 'replaying';
+    if (replay.isStill) this.#phase = 'replaying';
     return { type: 'advanceAdded' };
   }
 
@@ -217,19 +219,20 @@ export class RunMachine {
    * A failed run must be able to end even if the code never fits its journal again. So a mismatch
    * holds it only if it has undos to run, and the function lacks results that they may read.
    *
-   * A cancelled exact run is also held while its function is merely slow, because a deploy may have
-   * added a refund. If the promise never settles, an operator can declare the steps as removed.
+   * A cancelled run is also held until its function reaches all its steps, because a deploy may
+   * have added a refund. An operator can declare the steps as removed.
    */
   #replayFailed(facts: RunFacts): RunEffect | null {
     const { mismatch, owesResults } = facts.replay;
     if (mismatch === null || facts.hasOpenStep) return null;
-    const step = facts.failure === 'cancel' && facts.replay.isExact ? facts.unreachedStep : null;
-    if (step !== null) return this.#hold(unreachedReason(step, mismatch));
-    return owesResults && facts.undos === 'declared' ? this.#hold(mismatch) : this.#undo(facts);
+    const step = facts.failure === 'cancel' ? facts.unreachedStep : null;
+    if (step !== null) return this.#hold(mismatchStop(unreachedReason(step, mismatch)));
+    return owesResults && facts.undos === 'declared' ? this.#hold(mismatchStop(mismatch)) : this.#undo(facts);
   }
 
   #drain(facts: RunFacts): RunEffect | null {
-    this.#phase = 'draining';
+    // A failed run that was loaded as held stays so until it has found its next effect.
+    if (this.#phase !== 'held' || facts.failure === null) this.#phase = 'draining';
     if (facts.hasOpenStep) {
       if (facts.failure !== null || facts.isStopping) return null;
       return { type: facts.hasThrown && facts.isBackingOff ? 'giveUp' : 'advanceInner' };
@@ -256,18 +259,28 @@ export class RunMachine {
     return hasOpenStep ? null : { type: 'handOver' };
   }
 
-  #undo({ undos }: RunFacts): RunEffect {
+  #undo({ undos, hasUnresolvedStep, hasOpenChildren, undoStop, isStopping }: RunFacts): RunEffect {
+    if (undos !== 'missing' && hasUnresolvedStep) {
+      this.#phase = 'resolving';
+      return { type: 'resolve' };
+    }
+    if (undoStop !== null && (undos !== 'none' || hasOpenChildren))
+      return isStopping ? { type: 'handOver' } : this.#hold(undoStop);
     this.#phase = 'undoing';
     return { type: undos === 'missing' ? 'stick' : 'undo' };
   }
 
-  #hold(reason: string): RunEffect {
+  #hold(stop: RunStop): RunEffect {
     this.#phase = 'held';
-    return { type: 'hold', reason };
+    return { type: 'hold', stop };
   }
 }
 
-/** A cancelled exact run waits for the call of `step`. `mismatch`: why its replay stands still. */
+function mismatchStop(problem: string): RunStop {
+  return { kind: 'mismatch', problem };
+}
+
+/** A cancelled run waits for the call of `step`. `mismatch`: why its replay stands still. */
 function unreachedReason(step: string, mismatch: string): string {
   const name = decodeURIComponent(step);
   return (

@@ -3,6 +3,7 @@ import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
 import { KvorumError, messageOf } from '../../../errors.ts';
 import { MAX_RETRY_AFTER_MS } from '../../http/http-exchange.ts';
+import { NonRetryableError } from '../../calls/non-retryable-error.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext, KitEnvironment } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
@@ -44,6 +45,15 @@ export function isNotTried(error: unknown): boolean {
     if (typeof cause.details['status'] === 'number') return false;
   }
   return true;
+}
+
+/**
+ * Whether the event is dead at once, because its handler has thrown a NonRetryableError. A response
+ * of `httpClient` does not count: a status such as 401 or 404 often ends without an operator.
+ */
+export function isFinal(error: unknown): boolean {
+  if (!NonRetryableError.is(error)) return false;
+  return ![error, error.cause].some((each) => KvorumError.is(each) && typeof each.details['status'] === 'number');
 }
 
 /** Parks an event whose handler was not tried, without counting an attempt. */

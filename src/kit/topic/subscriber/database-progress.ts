@@ -267,18 +267,16 @@ function originalsOf(stored: ReadonlyMap<string, string>): ParkedEvent[] {
 }
 
 /** The table has no columns for the further fields, and earlier versions ignore them. */
-function bodyOf({ event, refusedBy, isOutdated }: ParkedEvent): string {
-  return JSON.stringify({ refusedBy, isOutdated, ...event });
+function bodyOf({ event, refusedBy }: ParkedEvent): string {
+  return JSON.stringify({ refusedBy, ...event });
 }
 
 function parkedOf({ position, body, attempts, due, error }: ParkedRow): ParkedEvent {
-  const { refusedBy, isOutdated, ...event } = JSON.parse(body) as StoredEvent &
-    Pick<ParkedEvent, 'refusedBy' | 'isOutdated'>;
+  const { refusedBy, ...event } = JSON.parse(body) as StoredEvent & Pick<ParkedEvent, 'refusedBy'>;
   return {
     position: Number(position),
     event,
     refusedBy,
-    isOutdated,
     attempts,
     due: due === null ? null : Number(due),
     error,

@@ -5,7 +5,7 @@ import { retryAfterMs } from '../../http/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
 import type { KitContext } from '../../types.ts';
 import type { TopicHandlers } from '../handler.ts';
-import { isInterruption, isNotTried, storedMessage } from './attempts.ts';
+import { isFinal, isInterruption, isNotTried, storedMessage } from './attempts.ts';
 import type { ParkedEvent } from './progress.ts';
 import type { ProgressStore } from './progress-store.ts';
 
@@ -22,6 +22,8 @@ export type AttemptOutcome =
       readonly refusedBy?: string | undefined;
       /** Time for which the receiver of a call has asked to wait. */
       readonly askedMs: number;
+      /** See `isFinal`. */
+      readonly isFinal?: boolean;
     };
 
 export interface AttemptOptions {
@@ -69,6 +71,6 @@ export async function attemptParked(options: AttemptOptions, event: ParkedEvent)
     if (isThrown && isNotTried(error)) return { type: 'postponed', ...outcome };
     context.metrics.events.inc({ topic, result: 'failed' });
     context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
-    return { type: 'failed', ...outcome };
+    return { type: 'failed', ...outcome, isFinal: isFinal(error) };
   }
 }

@@ -9,7 +9,7 @@ import { afterAskedWait, beginAttempt, dueOf, nextAttempt, postpone } from './at
 import { attemptParked } from './parked-attempt.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent } from './progress.ts';
-import { isSkipped, type SubscriberOptions } from './subscriber-options.ts';
+import type { SubscriberOptions } from './subscriber-options.ts';
 
 /** Delay after an error of the cluster or the database. */
 const OUTAGE_DELAY_MS = 1000;
@@ -113,7 +113,7 @@ export class ParkedRetrier {
       if (this.#isOver || this.#requests.length > 0) break;
       if (this.#dueOf(event) <= now && !(await this.#attempt(event))) return false;
     }
-    await this.#skipOutdated();
+    await this.#removeDropped();
     return true;
   }
 
@@ -177,27 +177,27 @@ export class ParkedRetrier {
       if (!shard.signal.aborted) await this.#update({ ...event, due: environment.wallNow() + OUTAGE_DELAY_MS });
       return false;
     }
-    const { type, error, refusedBy, askedMs } = outcome;
+    const { type, error, refusedBy, askedMs, isFinal = false } = outcome;
     if (refusedBy !== undefined) this.#pause(refusedBy);
     const next =
       type === 'postponed'
         ? postpone(event, environment, error)
         : afterAskedWait(nextAttempt(event, environment, error, handler.policy), environment, askedMs);
-    await this.#update({ ...next, refusedBy });
+    await this.#update({ ...next, refusedBy, ...(isFinal && { due: null }) });
     return true;
   }
 
-  /** Skips the events that waited for an older version, which is gone. */
-  async #skipOutdated(): Promise<void> {
-    const { store, unhandled, topic } = this.#options;
+  /** Removes the events whose name an operator has dropped, when they are first in line. */
+  async #removeDropped(): Promise<void> {
+    const { store, handlers, unhandled, topic } = this.#options;
+    const isDropped = (name: string): boolean => !handlers.has(name) && unhandled.isDropped(topic, name);
     for (const head of this.#parked.heads()) {
       let event: ParkedEvent | undefined = head;
-      while (!this.#isOver && event?.isOutdated === true && isSkipped(this.#options, event.event.event)) {
-        const skipped = event;
-        await this.#unlessRemoved(skipped, () => store.remove(skipped));
-        this.#parked.remove(skipped);
-        unhandled.skipped(topic, skipped.event.event);
-        event = this.#parked.head(skipped.event.key);
+      while (!this.#isOver && event !== undefined && isDropped(event.event.event)) {
+        const dropped = event;
+        await this.#unlessRemoved(dropped, () => store.remove(dropped));
+        this.#parked.remove(dropped);
+        event = this.#parked.head(dropped.event.key);
       }
     }
   }

@@ -18,11 +18,6 @@ export interface ParkedEvent extends PlacedEvent {
   readonly error: string | null;
   /** Breaker or limit that has refused the last attempt: see `refuserOf`. */
   readonly refusedBy?: string | undefined;
-  /**
-   * Only an older version had a handler when the event was parked. It is skipped when no version
-   * wants it any more. Other parked events stay until they are processed or dropped.
-   */
-  readonly isOutdated?: true | undefined;
 }
 
 /**

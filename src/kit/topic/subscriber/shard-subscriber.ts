@@ -19,6 +19,7 @@ import { refuserOf } from '../../calls/refusals.ts';
 import {
   afterAskedWait,
   firstRetry,
+  isFinal,
   isInterruption,
   isNotTried,
   lastChance,
@@ -221,8 +222,8 @@ export class ShardSubscriber implements ShardWork {
   }
 
   /** Passes a skipped event. Its position is stored with the next step or report. */
-  #skip({ position, event }: PlacedEvent): void {
-    this.#options.unhandled.skipped(this.topic, event.event);
+  #skip({ position }: PlacedEvent): void {
+    this.#options.context.metrics.events.inc({ topic: this.topic, result: 'ignored' });
     if (this.#counted >= this.#position) this.#counted = position;
     this.#position = position;
   }
@@ -247,8 +248,8 @@ export class ShardSubscriber implements ShardWork {
   /** Processes the next event, and those after it that can share its transaction. */
   async #process(first: PlacedEvent): Promise<void> {
     if (this.#isOver) return;
-    const { context, shard, store, handlers, unhandled, queue } = this.#options;
-    let skipped: string[] = [];
+    const { context, shard, store, handlers, queue } = this.#options;
+    let skipped = 0;
     let failure: { readonly error: unknown } | null = null;
     let handled = 0;
     /** Events in the transaction. */
@@ -259,7 +260,7 @@ export class ShardSubscriber implements ShardWork {
       failure = null;
       handled = 0;
       taken = 0;
-      skipped = [];
+      skipped = 0;
       // More events may have come while the transaction waited for its connection.
       const limit = this.#isSingle ? 1 : Math.min(store.batch, queue.size);
       const shared = new SharedTransaction(tx, context.database);
@@ -275,16 +276,15 @@ export class ShardSubscriber implements ShardWork {
         ({ position } = event);
         const { key, event: name } = event.event;
         if (isSkipped(this.#options, name)) {
-          skipped.push(name);
+          skipped++;
           continue;
         }
         // The retrier may just have removed all earlier events of the key, but not those of `park`.
         const mustWait = this.#parked.has(key) || park.some((earlier) => earlier.event.key === key);
         if (mustWait || !handlers.has(name)) {
           const error = handlers.has(name) ? null : 'no handler in this version of the service';
-          const isOutdated = unhandled.isOutdated(this.topic, name);
           const due = Math.round(context.environment.wallNow());
-          park.push({ ...event, attempts: 0, due, error, ...(isOutdated && { isOutdated }) });
+          park.push({ ...event, attempts: 0, due, error });
         } else {
           try {
             await shared.lend(isSharing, (own) => handlers.run(context.service, event, shard, own));
@@ -302,7 +302,7 @@ export class ShardSubscriber implements ShardWork {
     try {
       this.#apply(await store.advance(work));
       shard.countWork(handled);
-      for (const name of skipped) unhandled.skipped(this.topic, name);
+      if (skipped > 0) context.metrics.events.inc({ topic: this.topic, result: 'ignored' }, skipped);
       context.metrics.events.inc({ topic: this.topic, result: 'handled' }, handled);
     } catch (error) {
       const failed = failure as { readonly error: unknown } | null;
@@ -322,7 +322,11 @@ export class ShardSubscriber implements ShardWork {
       : firstRetry(event, environment, storedMessage(error), handlers.policyOf(event.event.event));
     const askedMs = retryAfterMs(error, environment.wallNow());
     // If the database refuses this too, the event did not cause the error.
-    await this.#park({ ...afterAskedWait(parked, environment, askedMs), refusedBy: refuserOf(error) });
+    await this.#park({
+      ...afterAskedWait(parked, environment, askedMs),
+      refusedBy: refuserOf(error),
+      ...(isFinal(error) && { due: null }),
+    });
     if (!isNotTried(error)) context.metrics.events.inc({ topic, result: 'failed' });
     context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
   }

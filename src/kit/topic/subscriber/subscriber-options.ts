@@ -10,7 +10,7 @@ export interface SubscriberOptions extends AttemptOptions {
   readonly isolation: Isolation;
 }
 
-/** Whether this instance has no handler for the events with a name, and no version wants them. */
+/** Whether this instance has no handler for an event, and the service does not want it. */
 export function isSkipped({ handlers, unhandled, topic }: SubscriberOptions, event: string): boolean {
   return !handlers.has(event) && !unhandled.isWanted(topic, event);
 }

@@ -1,7 +1,7 @@
 /**
- * HandledEvents follows the events that the versions of the service handle, and adds the events of
+ * HandledEvents follows the events that the instances of the service handle, and adds the events of
  * this instance. The owner of a shard skips an event without a handler only if no live instance
- * handles it, and no wanted version of the history does.
+ * handles it, and the handler history does not want it.
  */
 import { isDeepStrictEqual } from 'node:util';
 
@@ -14,35 +14,15 @@ import { parseRecord } from '../../text-client.ts';
 import type { KitContext } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
 import { changeHistory, type HandlerOffer, type InstanceEvents } from './stored-versions.ts';
-import {
-  EMPTY_HISTORY,
-  handles,
-  hasSuccessor,
-  sortedTopics,
-  versionId,
-  wantedVersions,
-  withClose,
-  withLasting,
-  withLive,
-  withRunning,
-  withStart,
-} from './version-history.ts';
-import type { HandledTopics, Version, VersionHistory, VersionInstance } from './version-history.ts';
+import { EMPTY_HISTORY, eventsOf, handles, hasEntry, idOf, wantedEvents, withEvents } from './handler-history.ts';
+import type { EventName, HandledTopics, HandlerHistory } from './handler-history.ts';
 
 /** Longest wait for the other instances. A dead instance loses its lease before. */
 const MAX_WAIT_MS = 10_000;
-/** Longest wait for the cluster at the end. Without an answer, the instance counts as crashed. */
-const CLOSE_MS = 2000;
-/** Time after which two live versions may be separate programs. A deploy takes less. */
-const LASTING_MS = 600_000;
 
 interface LiveInstance extends InstanceEvents {
-  readonly name: string;
-  readonly version: string;
   readonly lease: string | null;
   readonly createRevision: number;
-  /** Time at which this instance has first read the key. */
-  readonly firstReadAt: number;
 }
 
 /** Live instance that runs a handler for the owner of a shard. */
@@ -54,8 +34,6 @@ export interface Delegate {
 export interface HandledEventsOptions {
   readonly topics: HandledTopics;
   readonly offer: HandlerOffer;
-  /** The option `version` of `start`. */
-  readonly label: string | undefined;
   /** Called after each change of the instances or the history. */
   readonly onChange: () => void;
 }
@@ -65,18 +43,15 @@ const decoder = new TextDecoder();
 export class HandledEvents {
   readonly #context: KitContext;
   readonly #options: HandledEventsOptions;
-  readonly #version: string;
   readonly #watch: PrefixWatch;
   readonly #end = new AbortController();
   /** By key. */
   readonly #instances = new Map<string, LiveInstance>();
   #history = EMPTY_HISTORY;
   #historyRevision = 0;
-  #wanted: readonly Version[] = [];
-  /** Wanted versions that a restored or new cluster lacks. This instance adds them again. */
-  #forgotten: readonly Version[] = [];
-  /** `InstanceEvents` of this instance. */
-  #since: number | null = null;
+  /** By `idOf`. Also has the events that a restored or new cluster has forgotten. */
+  #wanted = new Map<string, EventName>();
+  /** See `InstanceEvents`. */
   #seen = 0;
   #changed = Promise.withResolvers<void>();
   #writing: Promise<void> = Promise.resolve();
@@ -84,7 +59,6 @@ export class HandledEvents {
   constructor(context: KitContext, options: HandledEventsOptions) {
     this.#context = context;
     this.#options = options;
-    this.#version = versionId(options.label, options.topics);
     this.#watch = followPrefix(context, {
       prefix: `${context.keys.prefix}h`,
       part: 'watch',
@@ -92,10 +66,10 @@ export class HandledEvents {
     });
   }
 
-  /** Resolves when the lists of the other instances are known, and the history has this start. */
+  /** Resolves when the lists of the other instances are known, and the history has the events. */
   async start(): Promise<void> {
     await this.#watch.start();
-    await this.#changeHistory((history) => withStart(history, this.#self, this.#live, this.#options.label));
+    await this.#completeHistory();
   }
 
   /**
@@ -120,45 +94,23 @@ export class HandledEvents {
     this.#end.abort();
     this.#notify();
     await this.#writing;
-    if (this.#context.instance !== null) await this.#close();
     await this.#watch.stop();
   }
 
-  /** Looks for separate programs, which only time shows. Called at an interval. */
-  check(): void {
-    this.#notify();
-  }
-
-  /** Whether a live instance or a wanted version handles an event. */
+  /** Whether an event has had a handler, and no operator has dropped it since. */
   isWanted(topic: string, event: string): boolean {
-    const wants = ({ topics }: Version): boolean => handles(topics, topic, event);
-    return this.isLive(topic, event) || this.#wanted.some(wants) || this.#forgotten.some(wants);
+    return this.isLive(topic, event) || this.#wanted.has(idOf([topic, event]));
   }
 
-  /** Whether a version wants an event, and the history of another cell lacks that version. */
-  hasNewerHandler(other: HandledEvents, topic: string, event: string): boolean {
-    const isUnknown = ({ id }: Version): boolean => !other.#history.versions.some((version) => version.id === id);
-    return this.#wanted.some((version) => handles(version.topics, topic, event) && isUnknown(version));
+  /** Whether the history knows an event, as wanted or as dropped. */
+  hasEntry(topic: string, event: string): boolean {
+    return hasEntry(this.#history, [topic, event]);
   }
 
   /** Whether a live instance handles an event. */
   isLive(topic: string, event: string): boolean {
     for (const { topics } of this.#instances.values()) if (handles(topics, topic, event)) return true;
     return false;
-  }
-
-  /** Whether some version of the history has handled an event. */
-  wasHandled(topic: string, event: string): boolean {
-    return this.#history.versions.some(({ topics }) => handles(topics, topic, event));
-  }
-
-  /** Whether all versions that want an event have a successor without its handler. */
-  isOutdated(topic: string, event: string): boolean {
-    if (this.#forgotten.length > 0) return false;
-    const history = this.#history;
-    return history.versions
-      .filter((version) => this.#wanted.includes(version) || this.#live.some((live) => live.version === version.id))
-      .every((version) => !handles(version.topics, topic, event) || hasSuccessor(history, version));
   }
 
   /** Topics to which other live instances subscribe, and this one does not. */
@@ -183,13 +135,6 @@ export class HandledEvents {
 
   get #live(): LiveInstance[] {
     return [...this.#instances.values()];
-  }
-
-  /** The name is empty before the instance has joined. `withRunning` then replaces it. */
-  get #self(): VersionInstance {
-    // All instances of a version must write the same topics, whatever the order of their handlers.
-    const topics = sortedTopics(this.#options.topics);
-    return { name: this.#context.instance?.name ?? '', version: this.#version, topics };
   }
 
   get #own(): LiveInstance | undefined {
@@ -218,7 +163,6 @@ export class HandledEvents {
    */
   async #write(): Promise<void> {
     const { signal } = this.#end;
-    const complete = (history: VersionHistory): VersionHistory => this.#completed(history);
     // The instance is joining again, or the cluster cannot be reached.
     const isExpected = (error: unknown): boolean =>
       KvorumError.is(error) && (isTransient(error) || error.code === 'ERR_LEASE_NOT_FOUND');
@@ -226,7 +170,7 @@ export class HandledEvents {
       while (!signal.aborted) {
         const changed = this.#changed.promise;
         if ((this.#own?.seen ?? -1) < this.#seen) await this.#put();
-        if (!isDeepStrictEqual(complete(this.#history), this.#history)) await this.#changeHistory(complete);
+        if (!isDeepStrictEqual(this.#completed(this.#history), this.#history)) await this.#completeHistory();
         backoff.reset();
         await changed;
       }
@@ -234,61 +178,44 @@ export class HandledEvents {
     });
   }
 
-  /** Adds the forgotten versions, the live instances and the separate programs to a history. */
-  #completed(stored: VersionHistory): VersionHistory {
-    const { starts, versions } = stored;
-    // Their numbers are from another history. Only a version that joins from now on replaces them.
-    const added = this.#forgotten
-      .filter(({ id }) => !versions.some((version) => version.id === id))
-      .map((version) => ({ ...version, joined: 0, deployed: 0, resumed: starts, started: starts }));
-    const history = withLive({ starts, versions: [...versions, ...added] }, [...this.#live, this.#self]);
-    const now = this.#context.environment.now();
-    const lasting = this.#live.filter(({ firstReadAt }) => now - firstReadAt >= LASTING_MS);
-    return withLasting(withRunning(history, this.#self), lasting);
+  /** Adds the events of this instance, and those that the cluster has forgotten, to a history. */
+  #completed(history: HandlerHistory): HandlerHistory {
+    return withEvents(history, [...eventsOf(this.#options.topics), ...this.#missingIn(history)]);
+  }
+
+  #missingIn(history: HandlerHistory): EventName[] {
+    return [...this.#wanted.values()].filter((name) => !hasEntry(history, name));
   }
 
   async #put(): Promise<void> {
     const { client, instance } = this.#context;
     if (instance === null) return;
     const { topics, offer } = this.#options;
-    const value: InstanceEvents = { since: this.#since ?? 0, topics, seen: this.#seen, version: this.#version, offer };
+    const value: InstanceEvents = { topics, seen: this.#seen, offer };
     const { signal } = this.#end;
     await client.with(text).put(this.#keyOf(instance.name), JSON.stringify(value), { lease: instance.lease, signal });
   }
 
-  async #close(): Promise<void> {
-    const timeout = new AbortController();
-    const cancel = this.#context.environment.after(CLOSE_MS, () => timeout.abort());
-    try {
-      await this.#changeHistory((history) => withClose(history, this.#self, this.#live), timeout.signal);
-    } catch (error) {
-      const isOutage = timeout.signal.aborted || (KvorumError.is(error) && isTransient(error));
-      if (!isOutage) this.#context.report(error, { part: 'list of handled events' });
-    } finally {
-      cancel();
-    }
-  }
-
-  async #changeHistory(change: (history: VersionHistory) => VersionHistory, signal = this.#end.signal): Promise<void> {
+  async #completeHistory(): Promise<void> {
     const { client, keys } = this.#context;
-    const { history, revision } = await changeHistory(client, keys, change, signal);
+    const { history, revision } = await changeHistory(
+      client,
+      keys,
+      (stored) => this.#completed(stored),
+      this.#end.signal,
+    );
     // The watch may lag.
     if (revision > this.#historyRevision) this.#setHistory(history, revision);
   }
 
-  #setHistory(history: VersionHistory, revision: number): void {
-    const hasGoneBack = history.starts < this.#history.starts;
-    this.#forgotten = [...this.#forgotten, ...(hasGoneBack ? this.#wanted : [])].filter(
-      ({ id }) => !history.versions.some((version) => version.id === id),
-    );
+  #setHistory(history: HandlerHistory, revision: number): void {
+    this.#wanted = new Map([...wantedEvents(history), ...this.#missingIn(history)].map((name) => [idOf(name), name]));
     this.#history = history;
     this.#historyRevision = revision;
-    this.#wanted = wantedVersions(history);
   }
 
   #take(batch: KeyBatch): void {
-    const { keys, environment } = this.#context;
-    const prefix = keys.handledEvents;
+    const { keys } = this.#context;
     if (batch.resync) {
       this.#instances.clear();
       this.#setHistory(EMPTY_HISTORY, 0);
@@ -298,26 +225,15 @@ export class HandledEvents {
       if (entry.key === keys.handlerHistory) {
         if (!('value' in entry)) this.#setHistory(EMPTY_HISTORY, 0);
         else if (entry.modRevision > this.#historyRevision)
-          this.#setHistory(value as VersionHistory, entry.modRevision);
+          this.#setHistory(value as HandlerHistory, entry.modRevision);
       } else if (!('value' in entry)) {
         this.#instances.delete(entry.key);
-      } else if (entry.key.startsWith(prefix)) {
-        const list = value as InstanceEvents;
-        this.#instances.set(entry.key, {
-          ...list,
-          version: list.version ?? versionId(undefined, list.topics),
-          name: decodeURIComponent(entry.key.slice(prefix.length)),
-          lease: entry.lease,
-          createRevision: entry.createRevision,
-          firstReadAt: this.#instances.get(entry.key)?.firstReadAt ?? environment.now(),
-        });
+      } else if (entry.key.startsWith(keys.handledEvents)) {
+        const { lease, createRevision } = entry;
+        this.#instances.set(entry.key, { ...(value as InstanceEvents), lease, createRevision });
       }
     }
-    const { topics: own } = this.#options;
-    // An instance that starts again is as old as the others of its version.
-    const version = this.#live.filter(({ topics }) => isDeepStrictEqual(new Map(topics), new Map(own)));
-    this.#since ??= Math.min(batch.revision, ...version.map(({ since }) => since));
-    const newer = this.#live.filter(({ topics }) => lacks(own, topics));
+    const newer = this.#live.filter(({ topics }) => lacks(this.#options.topics, topics));
     this.#seen = Math.max(0, ...newer.map(({ createRevision }) => createRevision));
     this.#notify();
     this.#options.onChange();

@@ -1,10 +1,10 @@
-/** Versions of a service in the cluster: the key of each live instance, and the version history. */
+/** Versions of a service in the cluster: the key of each live instance, and the handler history. */
 import { isDeepStrictEqual } from 'node:util';
 
 import { json, missing, modRevision, put, type Client } from '../../../client/index.ts';
 import type { ServiceKeys } from '../../keys.ts';
 import type { RetryPolicy } from '../handler-options.ts';
-import { EMPTY_HISTORY, type HandledTopics, type VersionHistory } from './version-history.ts';
+import { EMPTY_HISTORY, type HandledTopics, type HandlerHistory } from './handler-history.ts';
 
 /** Handlers that an instance runs for the owners of other shards. */
 export interface HandlerOffer {
@@ -14,18 +14,11 @@ export interface HandlerOffer {
 
 /** Value of the key of an instance. It uses the lease of the instance. */
 export interface InstanceEvents {
-  /**
-   * Revision of the cluster when the first live instance of its version started. Earlier releases
-   * order the versions by it.
-   */
-  readonly since: number;
   readonly topics: HandledTopics;
   /**
    * The instance knows all lists up to this revision that have events which it does not handle.
    */
   readonly seen: number;
-  /** Id of the version. Absent in earlier releases, as is `offer`. */
-  readonly version?: string;
   readonly offer?: HandlerOffer;
 }
 
@@ -38,11 +31,11 @@ export function topicsOf(value: string): string[] {
 export async function changeHistory(
   client: Client,
   keys: ServiceKeys,
-  change: (history: VersionHistory) => VersionHistory,
+  change: (history: HandlerHistory) => HandlerHistory,
   signal?: AbortSignal,
-): Promise<{ readonly history: VersionHistory; readonly revision: number }> {
+): Promise<{ readonly history: HandlerHistory; readonly revision: number }> {
   const key = keys.handlerHistory;
-  const typed = client.with(json<VersionHistory>());
+  const typed = client.with(json<HandlerHistory>());
   // Each further turn follows the change of another instance.
   for (;;) {
     const entry = await typed.get(key, { signal });

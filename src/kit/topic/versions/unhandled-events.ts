@@ -28,8 +28,6 @@ export class UnhandledEvents {
   readonly #handled: HandledEvents;
   readonly #handledInCells: ReadonlySet<HandledEvents>;
   readonly #delegation: Delegation;
-  /** Full names of the events whose skips were reported. */
-  readonly #skipped = new Set<string>();
   /** Time at which each present problem is reported, by its message. Infinity: it was reported. */
   #due = new Map<string, number>();
 
@@ -46,23 +44,14 @@ export class UnhandledEvents {
     this.#delegation = delegation;
   }
 
+  /** A handler that was deployed while this cell was away is known only in the other cells. */
   isWanted(topic: string, event: string): boolean {
-    return this.#handled.isWanted(topic, event) || this.#isWantedElsewhere(topic, event);
+    return this.#handledInCells.values().some((handled) => handled.isWanted(topic, event));
   }
 
-  /**
-   * A version that has started while this cell was away is known only in the other cells. If this
-   * cell knows that version too, its own history decides: the other cell may be away now.
-   */
-  #isWantedElsewhere(topic: string, event: string): boolean {
-    return [...this.#handledInCells].some(
-      (other) => other !== this.#handled && other.hasNewerHandler(this.#handled, topic, event),
-    );
-  }
-
-  /** See `ParkedEvent.isOutdated`. */
-  isOutdated(topic: string, event: string): boolean {
-    return this.#handled.isOutdated(topic, event) && !this.#isWantedElsewhere(topic, event);
+  /** Whether an operator has given up the events with this name, and no handler has come since. */
+  isDropped(topic: string, event: string): boolean {
+    return !this.isWanted(topic, event) && this.#handled.hasEntry(topic, event);
   }
 
   /** Returns null if no live instance runs the handler for others. */
@@ -71,23 +60,6 @@ export class UnhandledEvents {
     if (delegates.length === 0) return null;
     const { lease, policy } = delegates[shard.number % delegates.length]!;
     return { policy, attempt: (parked) => this.#delegation.request(lease, shard, topic, parked) };
-  }
-
-  /** Counts a skipped event. Reports the first event whose handler was removed. */
-  skipped(topic: string, event: string): void {
-    const { metrics, service } = this.#context;
-    if (!this.#handled.wasHandled(topic, event)) {
-      metrics.events.inc({ topic, result: 'ignored' });
-      return;
-    }
-    metrics.events.inc({ topic, result: 'skipped' });
-    const name = `${topic}.${event}`;
-    if (this.#skipped.has(name)) return;
-    this.#skipped.add(name);
-    const message =
-      `${service} skips the events ${name}: an earlier version had a handler, and the deployed version has none. If that ` +
-      `is intended, \`kvorum kit drop ${service} ${topic} --event ${event}\` ends this report`;
-    this.#context.report(new KvorumError('ERR_CONFIG', message, { details: { topic, event } }), { part: `on ${name}` });
   }
 
   /** Reports events that have waited for a while. `parked`: events without a handler here. */

@@ -89,33 +89,35 @@ test('the id of another run or call is refused, and runs again after a restart o
   await world.app.run((hr) => hr.startRun(PAYOUT, 'open', 'waits').then(() => hr.execute(PAYOUT, 'ended', null)));
   const refusals = { message: 'ERR_CAS_FAILED,ERR_CAS_FAILED,ERR_CAS_FAILED' };
   expect(await world.outcome()).toMatchObject(refusals);
-  await world.app.run((hr) => hr.restart(PAYROLL, 'june'));
+  await world.app.run((hr) => hr.restart(PAYROLL, 'june', { repeat: ['first'] }));
   expect(await world.outcome()).toMatchObject(refusals);
   expect(world.bookings.slice(2)).toEqual(['pay e0', 'pay e0']);
 });
 
-test('bad calls and limits fail before a child starts, and a child with a large result is undone', async () => {
-  const inStep = (run: Run<null>): Promise<unknown> =>
-    run.step('s', () => run.child(PAYOUT, 'a', null), { attempts: 1 });
-  const world = await PayrollWorld.begin(async (run) => [
-    await codeOf(inStep(run)),
-    await codeOf(run.children('twice', PAYOUT, [...wages(1), ...wages(1)])),
-    await codeOf(run.children('ids', PAYOUT, ['a'] as never)),
-    await codeOf(run.children('many', PAYOUT, wages(20_001))),
-    await codeOf(run.children('input', PAYOUT, wages(1, '-'.repeat(5000) as never))),
-    ...statusesOf(await run.children('result', PAYOUT, wages(1, 'large'))),
-  ]);
-  const [invalid, large] = ['ERR_INVALID_ARGUMENT', 'ERR_TOO_LARGE'];
-  expect(await world.outcome()).toEqual([invalid, invalid, invalid, large, large, expect.stringContaining('4 KiB')]);
-  expect(world.bookings).toEqual(['pay e0', 'undo pay e0']);
+test.for<[string, (run: Run<null>) => Promise<unknown>, string]>([
+  ['a child inside a step', (run) => run.step('s', () => run.child(PAYOUT, 'a', null)), 'inside of a step'],
+  ['an id that occurs twice', (run) => run.children('twice', PAYOUT, [...wages(1), ...wages(1)]), 'twice'],
+  ['a list without ids', (run) => run.children('ids', PAYOUT, ['a'] as never), 'id of a child'],
+  ['too many children', (run) => run.children('many', PAYOUT, wages(20_001)), 'the limit is 20000'],
+  ['a large input', (run) => run.children('input', PAYOUT, wages(1, '-'.repeat(5000) as never)), '4 KiB'],
+  [
+    'more single children than a journal holds',
+    (run) => Promise.all(wages(1001).map(({ id }) => run.child(PAYOUT, id, null))),
+    'more than 1000 steps',
+  ],
+])('%s holds the parent before any child pays', async ([, call, problem]) => {
+  const world = await PayrollWorld.begin((run) => codeOf(call(run)));
+  await world.cluster.advance('5s');
+  const parent = await world.app.run((hr) => hr.run(PAYROLL, 'june'));
+  expect(parent).toMatchObject({ state: 'held', stop: { kind: 'mistake', problem: expect.stringContaining(problem) } });
+  expect(world.bookings).toEqual([]);
 });
 
-test('more single children than a journal holds fail the parent before any of them pays', async () => {
-  const world = await PayrollWorld.begin((run) =>
-    Promise.all(wages(1001).map(({ id }) => run.child(PAYOUT, id, null))),
-  );
-  expect(await world.outcome()).toMatchObject({ code: 'ERR_TOO_LARGE' });
-  expect(world.bookings).toEqual([]);
+test('a child whose result is too large is held, and is not undone', async () => {
+  const world = await PayrollWorld.begin((run) => run.children('result', PAYOUT, wages(1, 'large')));
+  await world.cluster.advance('5s');
+  const child = await world.app.run((hr) => hr.run(PAYOUT, 'e0'));
+  expect([child?.state, child?.reason, world.bookings]).toEqual(['held', expect.stringContaining('4 KiB'), ['pay e0']]);
 });
 
 test('other children than those of the journal hold the parent, and a cancel reaches the begun ones', async () => {

@@ -42,7 +42,7 @@ test('a restored run keeps its decisions, takes no message again, and deletes it
   expect(await sql(world, 'select * from kit_journals')).toEqual([]);
 });
 
-test('runs go on without the database, and their copies catch up', async () => {
+test('runs wait for the database, and their copies catch up', async () => {
   const world = await LedgerWorld.create();
   const code = subscription(world);
   await world.up(code);
@@ -53,10 +53,10 @@ test('runs go on without the database, and their copies catch up', async () => {
   world.intercept = () => Promise.reject(world.outage);
   await world.call(({ orders }) => orders.send({ name: 'checkout' }, ID, 'bill', ''));
   await world.cluster.advance('500ms');
-  expect([world.effects, await gap()]).toEqual([['month 1'], '1']);
+  expect([world.effects, await gap()]).toEqual([[], '1']);
   world.intercept = () => null;
   await world.cluster.advance('2s');
-  expect(await gap()).toBe('0');
+  expect([world.effects, await gap()]).toEqual([['month 1'], '0']);
   await world.restore(snapshot);
   await world.up(code);
   await bill(world);
@@ -77,6 +77,10 @@ test('the stale copy of an ended run stays out, and a later run of its id comes 
   await world.restore(snapshot);
   await world.up(code);
   expect([(await world.order()).state, await sql(world, 'select * from kit_journals')]).toEqual(['finished', []]);
+  // The database forgets the id, as after keepRuns.
+  await sql(world, 'delete from kit_runs');
+  await world.replaceKeys(snapshot);
+  await world.cluster.advance('3s');
   await world.call(({ orders, flow }) => orders.startRun(flow, ID, 7));
   await bill(world);
   await sql(world, 'insert into kit_journals select * from stale');
@@ -86,13 +90,13 @@ test('the stale copy of an ended run stays out, and a later run of its id comes 
   expect(world.effects).toEqual(['month 7', 'month 8']);
 });
 
-test('a missing table is reported once, and stops no run', async () => {
+test('a missing table is reported once, and runs wait for it', async () => {
   const world = await LedgerWorld.create();
   await world.up(subscription(world));
   await sql(world, 'drop table kit_journals');
   await world.start();
   await bill(world);
-  expect(world.effects).toEqual(['month 1']);
+  expect(world.effects).toEqual([]);
   expect(world.reports).toEqual([expect.stringContaining('cannot use the table kit_journals')]);
 });
 
@@ -113,7 +117,8 @@ test.each(['', 'end'])(
     await world.cluster.advance('3s');
     await world.restore(snapshot);
     await world.up(code);
-    expect(await world.order()).toMatchObject({ state: 'waiting', input: 2 });
+    // The row of an end reaches the database as soon as that is back.
+    expect(await world.order()).toMatchObject({ state: data === 'end' ? 'finished' : 'waiting', input: 2 });
     expect(world.effects.filter((effect) => effect === 'month 1')).toHaveLength(1);
   },
 );

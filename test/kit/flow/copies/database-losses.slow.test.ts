@@ -162,11 +162,15 @@ test('a step that waits for another run gets its result after days without an in
   const code: Code = (orders) => {
     const payout = orders.flow('payout', (run) => run.step('pay', (attempt) => (world.effect('paid')(attempt), 'R-1')));
     return orders.flow('checkout', (run) =>
-      run.step('pay', async () => {
-        const receipt = await orders.execute(payout, 'wage', null);
-        if (world.now < crashesAt) await world.delay(10_000);
-        return receipt;
-      }),
+      run.step(
+        'pay',
+        async () => {
+          const receipt = await orders.execute(payout, 'wage', null);
+          if (world.now < crashesAt) await world.delay(10_000);
+          return receipt;
+        },
+        { retryFor: '7d' },
+      ),
     );
   };
   const crashesAt = world.now + 10_000;
@@ -522,23 +526,20 @@ test('an instance that catches up with its copies by itself causes no comparison
   expect([statements.filter((text) => text.includes('as newest')), notes]).toEqual([[], []]);
 });
 
-test.each([true, false])(
-  'a run keeps its copy while its row waits in the cluster (restore: %s)',
-  async (isRestored) => {
-    const { world, code, snapshot } = await started();
-    await send(world, 'ordered', 'picked');
-    // As if only kit_runs were locked.
-    world.intercept = (work) => (String(work).includes('INSERT_ONE') ? Promise.reject(world.outage) : null);
-    await send(world, 'packed');
-    await world.cluster.advance('3s');
-    expect([world.rows('kit_runs'), await uncopied(world)]).toEqual([[], '1']);
-    if (isRestored) await world.restore(snapshot);
-    world.intercept = () => null;
-    if (isRestored) await world.up(code);
-    await world.cluster.advance('6s');
-    expect([world.effects, world.rows('kit_journals'), await uncopied(world)]).toEqual([['paid', 'shipped'], [], '0']);
-  },
-);
+test.each([true, false])('a run keeps its copy while it waits for its row (restore: %s)', async (isRestored) => {
+  const { world, code, snapshot } = await started();
+  await send(world, 'ordered', 'picked');
+  // As if only kit_runs were locked.
+  world.intercept = (work) => (String(work).includes('INSERT_ONE') ? Promise.reject(world.outage) : null);
+  await send(world, 'packed');
+  await world.cluster.advance('3s');
+  expect([world.rows('kit_runs'), world.rows('kit_journals').length > 0]).toEqual([[], true]);
+  if (isRestored) await world.restore(snapshot);
+  world.intercept = () => null;
+  if (isRestored) await world.up(code);
+  await world.cluster.advance('6s');
+  expect([world.effects, world.rows('kit_journals'), await uncopied(world)]).toEqual([['paid', 'shipped'], [], '0']);
+});
 
 test('a restore during a comparison deletes no copy of a run that it has lost', async () => {
   const world = await LedgerWorld.create();

@@ -1,4 +1,4 @@
-/** Tests for how long a run waits for its copy. Time is virtual. */
+/** Tests the order in which copies are stored. Time is virtual. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { sleep } from '../../../../src/base/environment.ts';
@@ -8,6 +8,9 @@ import type { KitContext } from '../../../../src/kit/types.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../sim.ts';
+
+/** Time after which a statement fails in an outage. */
+const OUTAGE_MS = 2000;
 
 let cluster: SimCluster;
 let copies: JournalCopies;
@@ -21,9 +24,10 @@ beforeEach(async () => {
   const transaction = async (): Promise<number> => {
     await sleep(environment, statementMs);
     statements++;
+    if (statementMs === OUTAGE_MS) throw new Error('the database is down');
     return 0;
   };
-  const database = { dialect: 'sqlite', transaction } as unknown as Database;
+  const database = { dialect: 'sqlite', transaction, isUnavailable: () => true } as unknown as Database;
   const context = { service: 'shop', environment } as KitContext;
   const nothing = (): void => undefined;
   copies = new JournalCopies(context, database, new AbortController().signal, nothing, nothing);
@@ -33,19 +37,10 @@ afterEach(() => cluster.close());
 
 const change = (id: string): Promise<boolean> => copies.change({ flow: 'checkout', id }, { taken: ['message'] });
 
-test('a change waits for a second from its arrival, also behind a slow statement', async () => {
-  statementMs = 900;
-  void change('first');
-  await cluster.advance(100);
-  const arrival = cluster.now;
-  await cluster.run(change('second'));
-  expect(cluster.now - arrival).toBeCloseTo(1000);
-});
-
 test('a new change goes before the backlog of an outage', async () => {
-  statementMs = 2000;
+  statementMs = OUTAGE_MS;
   void change('first');
-  await cluster.advance(1500);
+  await cluster.until(() => statements === 1, 'the first failure');
   for (let i = 0; i < 5000; i++) void change(String(i));
   statementMs = 50;
   await cluster.until(() => statements === 2, 'the end of the outage');

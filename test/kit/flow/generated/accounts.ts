@@ -35,11 +35,6 @@ export class Accounts {
     if (data !== INVALID) this.#sent[data as number]!.isShown = true;
   }
 
-  /** A warning says that the run may have ended without reading the messages sent so far. */
-  doubted(id: string): void {
-    for (const sent of this.#sent) if (sent.id === id) sent.isShown = true;
-  }
-
   startedLate(id: string): void {
     this.#lateStarts.push(id);
   }

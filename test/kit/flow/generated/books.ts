@@ -28,10 +28,6 @@ export function receiptOf(effect: string): string {
 export class Books {
   readonly bookings = new Map<string, Booking>();
   readonly reversals = new Map<string, Reversal>();
-  /** Effect → times at which a bank without idempotency keys has paid. */
-  readonly payments = new Map<string, readonly number[]>();
-  /** Number of times that an operator has asked for a repetition. */
-  retries = 0;
   /** Marks and caches that the function has come to. */
   readonly passed = new Set<string>();
   /** Those that the run had passed when all was quiet, so that its journal shows it. */
@@ -42,11 +38,13 @@ export class Books {
   /** Caches that have failed. */
   readonly failedCaches = new Set<string>();
   /** Step or undo that an operator has to settle, with the work to do by hand. */
-  trouble: { readonly step: string; readonly isUndo: boolean; readonly byHand: () => void } | null = null;
+  trouble: { readonly step: string; readonly byHand: () => void } | null = null;
   /** Time of the first attempt of a slow undo. */
   undoFailsSince: number | null = null;
   /** Times at which the provider has reversed a step. */
   readonly undoneAt: number[] = [];
+  /** Time at which an operator last resolved a stop. */
+  decidedAt = 0;
   calls = 0;
   /** Time of the first call of the function. */
   calledAt = Infinity;

@@ -2,7 +2,7 @@
 import { runIdOf } from '../../../../src/kit/flow/flow-schedule.ts';
 import { Random } from '../../../../src/testing/index.ts';
 import { HOUR_MS } from './books.ts';
-import { namedSleeps, randomEdit, unchanged } from './edits.ts';
+import { randomEdit, unchanged } from './edits.ts';
 import type { Edit } from './edits.ts';
 import { excused } from './excuses.ts';
 import { CHILD, childId, DELIVERED } from './flow-code.ts';
@@ -34,10 +34,10 @@ export type WorldEvent =
 /**
  * Happens to the database, beside the event of an hour. `goes back`: to the middle of the work of
  * the hour before. `late copies`: the owner loses the cluster in the middle of its work, and its
- * statements may arrive after those of the next owner. `switched off`: by `keepRuns: 0`, until the
- * next hour. `slow`: each statement takes more than a second, until the cluster is lost.
+ * statements may arrive after those of the next owner. `slow`: each statement takes more than a
+ * second, until the cluster is lost.
  */
-export type DatabaseEvent = 'away' | 'slow' | 'crash' | 'goes back' | 'late copies' | 'switched off';
+export type DatabaseEvent = 'away' | 'slow' | 'crash' | 'goes back' | 'late copies';
 
 /**
  * - `tx`, `producer`: a transaction of a worker, or of a producer.
@@ -75,10 +75,6 @@ export interface FlowCase {
 
 export interface WorldPlan {
   readonly seed: number;
-  /** The instances of this kit have the option `strict`. */
-  readonly isStrict: boolean;
-  /** That option is `'exact'`. */
-  readonly isExact: boolean;
   /** Number of cells at the start, and after each move. */
   readonly cells: readonly number[];
   /** Cell that the outages and the restore concern. Null for all cells. */
@@ -87,7 +83,7 @@ export interface WorldPlan {
   readonly events: readonly WorldEvent[];
   /** By hour. */
   readonly databaseEvents: readonly (DatabaseEvent | null)[];
-  /** Undefined for the released versions that lack the option. */
+  /** Undefined for the default. */
   readonly keepRuns: string | undefined;
   /** After the last start and message, the service has no instance for two days. */
   readonly hasDaysOff: boolean;
@@ -98,7 +94,7 @@ const FAULTS = ['crash', 'crash', 'handoff', 'outage', 'failover', 'nothing'] as
 /** Faults that the released versions survive. */
 const PLAIN_FAULTS = ['crash', 'handoff', 'nothing'] as const;
 
-const DATABASE_FAULTS = ['away', 'crash', 'goes back', 'goes back', 'late copies', 'switched off', null] as const;
+const DATABASE_FAULTS = ['away', 'crash', 'goes back', 'goes back', 'late copies', null] as const;
 const KEEP_RUNS = ['30d', '30d', '1m', '2h', '400d'] as const;
 const SOUND_DATABASE = { databaseEvents: [], keepRuns: undefined, hasDaysOff: false } as const;
 
@@ -107,53 +103,32 @@ const CELLS = [[2], [1, 2], [2, 1]] as const;
 /**
  * `isPlain`: unchanged flows that released versions can run. A deploy then changes only the kit.
  */
-export function planWorld(seed: number, count: number, isPlain: boolean, strict: boolean | 'exact' = false): WorldPlan {
-  const [isStrict, isExact] = [strict !== false, strict === 'exact'];
+export function planWorld(seed: number, count: number, isPlain: boolean): WorldPlan {
   const random = new Random(seed);
   const cells = seed % 3 === 0 && !isPlain ? CELLS[(seed / 3) % CELLS.length]! : [1];
   const events = planEvents(random, seed, { isPlain, moves: cells.length > 1 });
   const failingCell = cells.includes(2) && random.chance(0.6) ? random.between(0, 1) : null;
   const hasDeadlines = !isPlain && !excused('The cell of a child is down', failingCell !== null);
-  // Only the cases of a strict service depend on its database.
-  const database = isPlain ? SOUND_DATABASE : isStrict ? planDatabase(random, events, true) : null;
-  const limits = {
-    isPlain,
-    isStrict,
-    isExact,
-    hasDeadlines,
-    keepsIds: database !== null && keepsIds({ ...database, isStrict }),
-  };
+  const database = isPlain ? SOUND_DATABASE : planDatabase(random, events);
+  const limits = { isPlain, hasDeadlines, keepsIds: keepsIds(database) };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return {
-    seed,
-    isStrict,
-    isExact,
-    cells,
-    failingCell,
-    events,
-    cases,
-    ...(database ?? planDatabase(random, events, false)),
-  };
+  return { seed, cells, failingCell, events, cases, ...database };
 }
 
 /** Whether a finished id stays taken for as long as the world lasts. */
-export function keepsIds({ isStrict, keepRuns = '' }: Pick<WorldPlan, 'isStrict' | 'keepRuns'>): boolean {
-  return isStrict && !excused('An id is older than `keepRuns`', !keepRuns.endsWith('d'));
+export function keepsIds({ keepRuns = '' }: Pick<WorldPlan, 'keepRuns'>): boolean {
+  return !excused('An id is older than `keepRuns`', !keepRuns.endsWith('d'));
 }
 
 /** Returns a world of one cluster with the given events. */
-export function planHours(seed: number, count: number, events: readonly WorldEvent[], isStrict = false): WorldPlan {
+export function planHours(seed: number, count: number, events: readonly WorldEvent[]): WorldPlan {
   const random = new Random(seed);
-  const limits = { isPlain: false, isStrict, isExact: false, hasDeadlines: true, keepsIds: isStrict };
+  const limits = { isPlain: false, hasDeadlines: true, keepsIds: true };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, isStrict, isExact: false, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
+  return { seed, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
 }
 
-function planDatabase(
-  random: Random,
-  events: readonly WorldEvent[],
-  isStrict: boolean,
-): Pick<WorldPlan, keyof typeof SOUND_DATABASE> {
+function planDatabase(random: Random, events: readonly WorldEvent[]): Pick<WorldPlan, keyof typeof SOUND_DATABASE> {
   const databaseEvents: (DatabaseEvent | null)[] = [];
   for (const [hour, event] of events.entries()) {
     const fault = random.pick(DATABASE_FAULTS);
@@ -165,11 +140,9 @@ function planDatabase(
         events[hour - 1] !== 'outage' &&
         !excused('Both stores lose a commit', events[hour - 1] === 'restore'),
       'late copies': event === 'nothing' || event === 'snapshot',
-      // A restore loses what runs have done without copies.
-      'switched off': !isStrict && hour > events.indexOf('restore') + 1 && events[hour - 1] !== 'outage',
     };
     const isUp = event !== 'outage' && event !== 'restore' && event !== 'move';
-    if (isStrict && event === 'restore') databaseEvents.push(random.pick(['slow', 'slow', 'away', null] as const));
+    if (event === 'restore') databaseEvents.push(random.pick(['slow', 'slow', 'away', null] as const));
     else databaseEvents.push(fault !== null && isUp && isPossible[fault] ? fault : null);
   }
   return { databaseEvents, keepRuns: random.pick(KEEP_RUNS), hasDaysOff: random.chance(0.6) };
@@ -211,10 +184,8 @@ function planCase(
   const program = randomProgram(random, limits);
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
-  // The worlds of races have the edits for an exact service, which may hold a declared change.
-  const isEdited = !isPlain && !limits.isExact && !hasCacheFault && random.chance(0.65);
-  let edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
-  if (isEdited && limits.isStrict && program[0]!.type === 'step' && random.chance(0.1)) edit = namedSleeps(program);
+  const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
+  const edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
   const lastStart = events.length - 3;
   const startHour = Math.min(random.between(0, lastStart), random.between(0, lastStart));
   const wayAt = (hour: number, isStart = false): Exclude<Way, 'event'> => {

@@ -2,7 +2,7 @@
 import type { FlowOptions } from '../../../../src/kit/index.ts';
 import type { Random } from '../../../../src/testing/index.ts';
 import { excused } from './excuses.ts';
-import { adjacentSleeps, CHILD_CALLS } from './programs.ts';
+import { CHILD_CALLS } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Edit {
@@ -11,7 +11,7 @@ export interface Edit {
   readonly isDeclared: boolean;
   readonly before: Program;
   readonly after: Program;
-  readonly options?: Pick<FlowOptions, 'removed' | 'onBug' | 'version'>;
+  readonly options?: Pick<FlowOptions, 'removed' | 'version'>;
   /** `passed`: a run that is past the mark follows `before`. `before`: each run does. */
   readonly follows?: 'passed' | 'before' | undefined;
 }
@@ -20,17 +20,6 @@ export const EDIT_MARK = 'edit';
 
 export function unchanged(program: Program): Edit {
   return { name: 'none', isDeclared: true, before: program, after: program };
-}
-
-/** The old code has sleeps that a strict service refuses, and the new code gives them names. */
-export function namedSleeps(program: Program): Edit {
-  const withSleeps = (isNamed: boolean): Program => [...adjacentSleeps('n0', isNamed), ...program];
-  return { name: 'named sleeps', isDeclared: true, before: withSleeps(false), after: withSleeps(true) };
-}
-
-/** Whether a wait that the function has begun can end: the edit holds a run only before that. */
-export function keepsDeadlines({ name }: Edit): boolean {
-  return /^(?:none|version|bug with onBug)$/u.test(name);
 }
 
 /** `goesBack`: the old code runs again after the new code, in a rollback or side by side. */
@@ -53,12 +42,7 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
   const added = isDeclared ? random.pick(['run', 'skip'] as const) : undefined;
   const extra: StepNode = { type: 'step', name: 'new', effect: 'new', form: 'call', hasUndo: false, isEdited: true };
   const edits = [
-    replaced('bug', [{ type: 'bug' }, node], { isDeclared: false, follows }),
-    replaced('bug with onBug', [{ type: 'bug' }, node], {
-      isDeclared: false,
-      follows: 'before',
-      options: { onBug: 'hold' },
-    }),
+    replaced('bug', [{ type: 'bug' }, node], { isDeclared: false, follows: 'before' }),
     replaced('early return', [{ type: 'return' }, node], { isDeclared: false, follows }),
     replaced('added step', [{ ...extra, added }, node], { follows: added === 'skip' ? follows : undefined }),
     replaced('added child', [{ ...extra, form: random.pick(CHILD_CALLS), added }, node]),
@@ -80,10 +64,6 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
     ),
     { name: 'version', isDeclared: true, before: program, after: program.map(rewritten), options: { version: 2 } },
   ];
-  if (previous?.type === 'sleep' && previous.form === 'if') {
-    const edit = replaced('added step', [{ ...extra, added: 'skip' }, node], { isDeclared: true, follows });
-    edits.push(edit, edit, edit, edit);
-  }
   if (node.type === 'step' && node.trouble === undefined && (node.form === 'call' || node.form === 'tx')) {
     const sleep = { type: 'sleep', id: 'new', hours: 1, form: 'text', isNamed: isDeclared, added } as const;
     // Two sleeps in a row, without names, cannot be told apart.

@@ -5,8 +5,8 @@ import { expect, test } from 'vitest';
 
 import { EXCUSES } from './excuses.ts';
 
-test('the limits of a strict service are the excuses of the model', () => {
+test('the limits in the manual are the excuses of the model', () => {
   const page = readFileSync(new URL('../../../../docs/reference/edge-cases-of-flows.md', import.meta.url), 'utf8');
-  const section = page.split('\n## ').find((each) => each.startsWith('Limits of a strict service'))!;
+  const section = page.split('\n## ').find((each) => each.startsWith('Limits\n'))!;
   expect(Array.from(section.matchAll(/^- \*\*(.*?)\.\*\*/gmu), ([, limit]) => limit)).toEqual(EXCUSES);
 });

@@ -1,21 +1,18 @@
 /**
- * The only outcomes that the model forgives a strict service, and the only situations that the
- * generator spares it. The manual has the same list, under "Limits of a strict service".
+ * The only outcomes that the model forgives, and the only situations that the
+ * generator spares it. The manual has the same list, under "Limits".
  */
 export const EXCUSES = [
   'Both stores lose a commit',
   'A failover loses a transaction',
   'A restore loses a call',
   'An id is older than `keepRuns`',
-  'A provider forgets a key',
   'An owner is lost during a step without a key',
+  'Children are cancelled independently',
   'A promise takes more than 10 s',
-  'A cancel meets a call inside a step',
   'Code changes without a version',
   'The winner of a race is not stored',
   'The cell of a child is down',
-  'A step without a key has `maxPause`',
-  'A replay guesses',
 ] as const;
 
 /** Returns `value`, by which the model or the generator makes use of an excuse. */

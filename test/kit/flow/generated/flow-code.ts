@@ -31,10 +31,6 @@ export interface Surroundings extends Host {
   readonly during: (id: string, call: Promise<void>) => Promise<void>;
   /** An attempt of a step or undo of this run is under way. */
   readonly works: (id: string) => void;
-  /** The service is judged as one with `strict: 'exact'`. */
-  readonly isExact: boolean;
-  /** False for the kit of a release, whose sleeps may refuse a `Date`. */
-  readonly takesDates: boolean;
   /** Returns the idempotency key of the running step. Each kit has its own async context. */
   readonly currentKey: () => string | null | undefined;
   /** A function has got a message with this data. */
@@ -62,7 +58,7 @@ const JITTER_MS = 20_000;
 const RETURNED = Symbol('returned');
 const CONTINUED = Symbol('continued');
 /** Attempts of a step whose answers are lost. */
-export const FEW_ATTEMPTS = 2;
+const FEW_ATTEMPTS = 2;
 /** Time in which an owner stores the failure of a run, or loses its shard. */
 const GIVE_UP_MS = 60_000;
 
@@ -162,7 +158,6 @@ class Execution {
           this.#log(`gets ${JSON.stringify(await this.#step(node))} from ${node.name}`);
         } catch (error) {
           this.#log(`gets ${String(error)} from ${node.name}`);
-          if (node.payment === 'undeclared') throw error;
           if (node.trouble !== 'lost answers' && node.trouble !== 'bad card') throw error;
           await this.#one(elsewhere(node));
         }
@@ -214,7 +209,6 @@ class Execution {
 
   #step(node: StepNode): Promise<unknown> {
     const { name, effect, form, hasUndo, trouble, was, added } = node;
-    // Released versions refuse options that they do not know, also undefined ones.
     const changes = { ...(was !== undefined && { was }), ...(added !== undefined && { added }) };
     if (form === 'tx') {
       const undo = (tx: Transaction, step?: { readonly result: unknown }): Promise<string> =>
@@ -223,16 +217,14 @@ class Execution {
     }
     if (form === 'run.child' || form === 'run.children') return this.#children(node, changes);
     let calls = 0;
-    // With `attempts: 1` and `maxPause`, a strict service repeats a step that has an undo.
-    const isSingle = !excused('A step without a key has `maxPause`', !this.#surroundings.isExact);
-    const few = node.isKeyless === true && hasUndo && isSingle ? 1 : FEW_ATTEMPTS;
-    const attempts = /unanswered|lost answers|bad card/u.test(trouble ?? '') ? few : 1000;
+    const attempts = /lost answers|bad card/u.test(trouble ?? '') ? FEW_ATTEMPTS : 1000;
     const undo = (attempt: UndoAttempt): void => this.#undo(node, attempt);
     return this.#run.step(name, (attempt) => this.#call(node, attempt, ++calls), {
       ...changes,
       attempts,
       ...(trouble === 'lost answers' && { maxPause: '20s' }),
       ...(node.payment === 'irreversible' && { irreversible: true }),
+      ...(trouble === 'throttled' && !hasUndo && { optional: true }),
       ...(node.hangs === true && { timeout: TIMEOUT_MS }),
       ...(hasUndo && { undo }),
     });
@@ -261,17 +253,14 @@ class Execution {
   }
 
   async #call(node: StepNode, attempt: StepAttempt, calls: number): Promise<string> {
-    const { name, effect, form, hasUndo, trouble, isKeyless = false } = node;
+    const { name, effect, form, hasUndo, trouble } = node;
     this.#log(`executes ${name}`);
-    // The payments without a key share a booking, and are counted separately.
-    const key = isKeyless ? effect : attempt.key;
-    if (isKeyless) this.#books.payments.set(effect, [...(this.#books.payments.get(effect) ?? []), this.#now()]);
+    // The child has a key of its own.
+    const key = form === 'child' ? '' : attempt.key;
     this.#surroundings.works(this.#run.id);
     const book = (): string => {
       const isOld = this.#now() > (this.#books.bookings.get(key)?.at ?? Infinity) + 24 * HOUR_MS;
-      const isGuarded = trouble === 'lost answers' && (node.payment !== 'undeclared' || this.#surroundings.isExact);
-      const isForgotten = isOld && !isKeyless && !excused('A provider forgets a key', !isGuarded);
-      return this.#books.book(isForgotten ? `${key} again` : key, { effect, at: this.#now() });
+      return this.#books.book(isOld ? `${key} again` : key, { effect, at: this.#now() });
     };
     if (form === 'child') {
       const parent = this.#run.id;
@@ -280,7 +269,7 @@ class Execution {
     if (trouble === 'declined') throw new NonRetryableError('the card was declined');
     if (trouble === 'bad card') throw Object.assign(new Error('the card was declined'), { statusCode: 402 });
     if (trouble === 'down') {
-      this.#books.trouble = { step: name, isUndo: false, byHand: book };
+      this.#books.trouble = { step: name, byHand: book };
       throw new Error('the provider is down');
     }
     // With an undo, the step is repeated until its outcome is known.
@@ -300,7 +289,6 @@ class Execution {
     // An attempt that has waited for the kit goes on without a slot.
     await (form === 'call' ? during(this.#run.id, answer) : answer);
     this.#surroundings.works(this.#run.id);
-    if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
     if (trouble === 'lost answers' && this.#now() < this.#books.bookings.get(key)!.at + HOUR_MS / 2)
       throw Object.assign(new Error('no answer'), { status: 504 });
     return receipt;
@@ -317,7 +305,7 @@ class Execution {
       books.reverse(key, { effect, result, results: this.#results });
     };
     if (trouble === 'refused undo') {
-      books.trouble = { step: name, isUndo: true, byHand: reverse };
+      books.trouble = { step: name, byHand: reverse };
       throw new NonRetryableError('the account is closed');
     }
     if (trouble === 'slow undo' && this.#now() < (books.undoFailsSince ??= this.#now()) + HOUR_MS / 2) {
@@ -349,24 +337,21 @@ class Execution {
     const options = isNamed ? { name: id, added } : undefined;
     const ms = hours * HOUR_MS;
     const run = this.#run;
-    if (form === 'until' || form === 'if') {
+    if (form === 'until') {
       const date = await run.step(`due ${id}`, () => this.#now() + ms);
-      const leftMs = date - this.#now();
-      return await this.#watch(id, { date }, form === 'until' || leftMs > 0 ? run.sleep(leftMs, options) : undefined);
+      return await this.#watch(id, { date }, run.sleep(date - this.#now(), options));
     }
     if (form === 'date') {
       const date = run.now() + ms + 1;
-      const until = isNamed && this.#surroundings.takesDates ? new Date(date) : date - run.now();
+      const until = this.#order.life % 2 === hours % 2 ? new Date(date) : date - run.now();
       return await this.#watch(id, { date }, run.sleep(until, options));
     }
     const random = this.#surroundings.environment.random();
-    const seconds = hours * 3600 + 2 * Number(id.slice(1));
     const durations = {
       text: [`${hours}h`, ms],
       number: [ms, ms],
       jitter: [ms + 1 + Math.floor(JITTER_MS * random), ms + JITTER_MS],
       spread: [ms + Math.floor(ms * random), 2 * ms],
-      setting: [`${seconds + (this.#books.calls % 2)}s`, 1000 * (seconds + 1)],
     } as const;
     const [duration, longestMs] = durations[form];
     await this.#watch(id, { ms: longestMs }, run.sleep(duration, options));

@@ -25,7 +25,6 @@ import { slowDatabase } from './slow-database.ts';
 export interface LoopWorldOptions {
   /** A release with `oneAtATime`. The world begins with it, and its deploys go both ways. */
   readonly oldKit?: typeof kit | undefined;
-  readonly isStrict?: boolean;
   readonly rounds?: number;
   readonly log?: ((line: string) => void) | undefined;
 }
@@ -126,7 +125,6 @@ class LoopWorld {
         ...options,
         cluster: this.#site.clusterOf(options),
         db: slowDatabase(options, () => this.#delayMs),
-        ...(this.#options.isStrict === true && code === kit && { strict: true }),
         // The looks of an idle relay would take most of the time of a simulation.
         environment: { ...own, after: (ms, task) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task) },
         onError: (error, { key }) => log?.(`${key}: ${String(error)}`),
@@ -186,9 +184,18 @@ class LoopWorld {
         this.#options.log?.(`${id}: ${action}`);
         if (isOpen) this.#books.cancel(id);
         else this.#books.restart(seller, id);
-        await cluster.run(repairRun(client, name, { action }, settings)).catch((error: unknown) => {
-          if (!isOpen || !kit.KvorumError.is(error) || !/RUN_FINISHED|CAS_FAILED/u.test(error.code)) throw error;
-        });
+        await cluster
+          .run(
+            repairRun(
+              client,
+              name,
+              isOpen ? { action: 'cancel' } : { action: 'restart', repeat: run.lastingSteps },
+              settings,
+            ),
+          )
+          .catch((error: unknown) => {
+            if (!isOpen || !kit.KvorumError.is(error) || !/RUN_FINISHED|CAS_FAILED/u.test(error.code)) throw error;
+          });
       }
     }
   }

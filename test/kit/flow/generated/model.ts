@@ -56,7 +56,7 @@ class Walk {
         this.steps.set(node.effect, { ...node, notBefore, round: this.round });
         if (node.child === 'waits') this.timeouts.set(node.effect, time + (node.deadlineHours ?? 2) * HOUR_MS);
         if (node.trouble === 'undelivered') time += node.deadlineHours! * HOUR_MS;
-        if (/declined|unanswered|undelivered/u.test(node.trouble ?? '')) this.end = 'failed';
+        if (/declined|undelivered/u.test(node.trouble ?? '')) this.end = 'failed';
         else if (isCounted(node)) this.results++;
         if (node.trouble === 'bad card') return this.#one(elsewhere(node), time);
         // The first booking counts: a transaction that a failover has lost may be repeated.
@@ -105,9 +105,9 @@ export function timeoutsOf(program: Program): ReadonlyMap<string, number> {
 
 /**
  * Returns what is wrong with a run that has followed this program. A cancelled run may have stopped
- * anywhere. `checksResults`: the undos have got the results of their steps.
+ * anywhere.
  */
-export function faultsOf(program: Program, run: Observed, checksResults: boolean): string[] {
+export function faultsOf(program: Program, run: Observed): string[] {
   const walk = new Walk(program, run);
   const isCancelled = run.state === 'cancelled';
   const faults = isCancelled || run.state === walk.end ? [] : [`the run is ${run.state}, not ${walk.end}`];
@@ -119,6 +119,8 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     if (!walk.steps.has(effect) && !excused('Code changes without a version', isAdded))
       faults.push(`${effect} is booked, but no part of the run`);
   }
+  // After a point of no return, a throw holds the run, so its open steps go on.
+  const mayBeHeld = walk.steps.values().some(({ payment, round }) => payment === 'irreversible' && round === lastRound);
   for (const [effect, { form, hasUndo, trouble, notBefore, round }] of walk.steps) {
     const all = run.bookings.filter((booking) => booking.effect === effect);
     const kept = all.filter(({ isLost }) => !excused('A failover loses a transaction', isLost));
@@ -129,7 +131,8 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     if (kept.length > 1) faults.push(`${effect} is booked ${kept.length} times`);
     const mayLack = /declined|bad card|throttled|undelivered/u.test(trouble ?? '') || (isCancelled && !isPast);
     if (all.length === 0 && !mayLack) faults.push(`${effect} is missing`);
-    if (all.length > 0 && trouble === 'throttled' && !hasUndo) faults.push(`${effect} is retried after the throw`);
+    if (all.length > 0 && trouble === 'throttled' && !hasUndo && !mayBeHeld)
+      faults.push(`${effect} is retried after the throw`);
     if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
     // A step without an effect may get its undo, unless it is a transaction.
     const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);
@@ -138,11 +141,8 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && isUndone && undos.length !== kept.length)) {
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }
-    for (const { result, results } of checksResults ? undos : []) {
-      // A cancel fails a step at its next inner call.
-      const hasResult =
-        kept.length > 0 && !excused('A cancel meets a call inside a step', isCancelled && form === 'nested');
-      if (hasResult && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);
+    for (const { result, results } of undos) {
+      if (kept.length > 0 && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);
       if (!isCancelled && results !== null && results !== walk.results) {
         faults.push(`the undo of ${effect} has seen ${results} of ${walk.results} results`);
       }

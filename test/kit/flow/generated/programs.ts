@@ -5,7 +5,6 @@ import { excused } from './excuses.ts';
 
 /**
  * - `declined`: the provider refuses the step.
- * - `unanswered`: the provider books, and answers only after the step has given up.
  * - `down`: the step fails until an operator settles it.
  * - `slow undo`: the undo fails until the next hour. `refused undo`: until an operator settles it.
  * - `throttled`: the step backs off while another branch throws.
@@ -16,7 +15,6 @@ import { excused } from './excuses.ts';
  */
 export type Trouble =
   | 'declined'
-  | 'unanswered'
   | 'down'
   | 'slow undo'
   | 'refused undo'
@@ -46,10 +44,8 @@ export interface StepNode extends StepChanges {
   /** The child races a sleep of so many hours. If the sleep wins, the flow throws. */
   readonly deadlineHours?: number;
   readonly hasUndo: boolean;
-  /** A payment without an undo. Unless it is declared irreversible, the flow catches no error. */
+  /** A payment without an undo. */
   readonly payment?: 'irreversible' | 'undeclared' | undefined;
-  /** The bank takes no idempotency key, and pays for each call. */
-  readonly isKeyless?: boolean;
   readonly trouble?: Trouble | undefined;
   /** The first attempts end by their `timeout`, and the provider books after that. */
   readonly hangs?: boolean;
@@ -62,10 +58,10 @@ export interface SleepNode extends StepChanges {
   readonly id: string;
   readonly hours: number;
   /**
-   * `until`: `sleep(due - Date.now())`. `if`: the same, unless the time is over. `date`:
-   * `sleep(due - run.now())`. `jitter` adds random seconds, and `spread` up to the same time.
+   * `until`: `sleep(due - Date.now())`. `date`: `sleep(due - run.now())`.
+   * `jitter` adds random seconds, and `spread` up to the same time.
    */
-  readonly form: 'text' | 'number' | 'until' | 'if' | 'date' | 'jitter' | 'spread' | 'setting';
+  readonly form: 'text' | 'number' | 'until' | 'date' | 'jitter' | 'spread';
   readonly isNamed: boolean;
 }
 
@@ -104,10 +100,6 @@ export type Program = readonly ProgramNode[];
 export interface ProgramLimits {
   /** Only flows that the released versions replay correctly. */
   readonly isPlain: boolean;
-  /** Flows of a strict service, with the troubles that only such a service survives. */
-  readonly isStrict: boolean;
-  /** Each replay makes the same calls, because an exact service would hold the run otherwise. */
-  readonly isExact: boolean;
   /** False if one cell fails alone: a deadline that is on time does not wait for that cell. */
   readonly hasDeadlines: boolean;
 }
@@ -131,14 +123,6 @@ export function isCounted({ isEdited, trouble }: StepNode): boolean {
 /** Returns the hours for which the child of a step sleeps. */
 export function childHours({ form, child = 'sleeps' }: StepNode): number {
   return isChild({ form }) && (child === 'sleeps' || child === 'delegates') ? CHILD_HOURS : 0;
-}
-
-/** Two sleeps in a row. A replay after the first leaves that sleep out. */
-export function adjacentSleeps(id: string, isNamed: boolean): SleepNode[] {
-  return [
-    { type: 'sleep', id: `${id}a`, hours: 1, form: 'if', isNamed },
-    { type: 'sleep', id: `${id}b`, hours: 1.5, form: 'number', isNamed },
-  ];
 }
 
 export function randomProgram(random: Random, limits: ProgramLimits): Program {
@@ -177,14 +161,13 @@ class ProgramWriter {
     if (end > 0.9 && this.#limits.hasDeadlines) return [...nodes, this.#racingChild('undelivered')];
     const isUnanswered = end < 0.35 && !this.#limits.isPlain;
     if (!isUnanswered) return nodes;
-    const trouble = this.#limits.isStrict ? 'lost answers' : 'unanswered';
-    return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble, hangs: end < 0.3 })];
+    return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'lost answers', hangs: end < 0.3 })];
   }
 
   #block(): ProgramNode[] {
     const random = this.#random;
     const { isPlain } = this.#limits;
-    if (this.#limits.isStrict && !isPlain && this.#hoursLeft > 0 && random.chance(0.25)) return this.#doubt();
+    if (!isPlain && this.#hoursLeft > 0 && random.chance(0.25)) return this.#doubt();
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
     if (kind < 0.1 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
@@ -215,16 +198,13 @@ class ProgramWriter {
     const random = this.#random;
     const kind = random.pick(['lost answers', 'bad card', 'caught', 'uncaught', 'sleeps', 'two', 'promise'] as const);
     const charge = (trouble: Trouble): StepNode => {
-      const payment =
-        random.pick([null, 'irreversible', trouble === 'bad card' ? null : 'undeclared'] as const) ?? undefined;
-      const isKeyless = trouble === 'lost answers' && payment !== 'undeclared' && this.#count % 2 === 0;
-      return this.#step({ form: 'call', hasUndo: payment === undefined, payment, trouble, isKeyless });
+      const payment = random.pick([null, 'irreversible', 'undeclared'] as const) ?? undefined;
+      return this.#step({ form: 'call', hasUndo: payment === undefined, payment, trouble });
     };
     if (kind === 'caught' || kind === 'uncaught')
       return [{ ...this.#wait(this.#hours(), true, 'timeout'), isSent: true, invalid: kind }];
     this.#hoursLeft -= kind === 'sleeps' || kind === 'promise' ? 3 : 1;
-    if (kind === 'sleeps' && this.#limits.isExact) return this.#sleep(2);
-    if (kind === 'sleeps') return [...adjacentSleeps(this.#id(), true), this.#step()];
+    if (kind === 'sleeps') return this.#sleep(2);
     if (kind === 'two') return [{ type: 'parallel', branches: [[charge('lost answers')], [charge('lost answers')]] }];
     if (kind !== 'promise') return [charge(kind)];
     const cache = { type: 'cache', id: this.#id(), failsOnce: false, ms: random.between(100, MAX_PROMISE_MS) } as const;
@@ -273,11 +253,11 @@ class ProgramWriter {
 
   /** A step follows each sleep, and shows when it has ended. */
   #sleep(hours: number): ProgramNode[] {
-    const { isPlain, isStrict, isExact } = this.#limits;
-    const computed = isPlain ? [] : (['until', 'if', 'date', 'jitter', 'jitter', 'setting'] as const);
-    const picked = this.#random.pick(['text', 'text', isPlain && isStrict ? 'text' : 'number', ...computed] as const);
-    const form = isExact && (picked === 'if' || picked === 'setting') ? 'until' : picked;
-    const needsName = isStrict && form !== 'text' && form !== 'setting';
+    const { isPlain } = this.#limits;
+    const computed = isPlain ? [] : (['until', 'until', 'date', 'jitter', 'jitter'] as const);
+    const form = this.#random.pick(['text', 'text', 'number', ...computed] as const);
+    // A sleep without a name must have the same time in each replay.
+    const needsName = form === 'until' || form === 'jitter';
     return [
       { type: 'sleep', id: this.#id(), hours, form, isNamed: needsName || (!isPlain && this.#random.chance(0.25)) },
       this.#step(),
@@ -327,11 +307,11 @@ class ProgramWriter {
     return { type: 'parallel', branches: random.chance(0.5) ? [[busy], waiting] : [waiting, [busy]] };
   }
 
-  /** Only their order tells these sleeps apart, and some of them end an hour before the others. */
+  /** Some of these sleeps end an hour before the others. */
   #fanOut(): ProgramNode {
     this.#hoursLeft -= 2;
     const branches = Array.from({ length: this.#random.between(2, 4) }, (): ProgramNode[] => [
-      { type: 'sleep', id: this.#id(), hours: 0.75, form: 'spread', isNamed: this.#limits.isStrict },
+      { type: 'sleep', id: this.#id(), hours: 0.75, form: 'spread', isNamed: true },
       this.#step(),
     ]);
     return { type: 'parallel', branches };

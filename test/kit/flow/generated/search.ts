@@ -2,12 +2,11 @@
  * `npm run flows`: plays generated flows, edits and faults, and compares each run with a model.
  *
  *     npm run flows -- --cases 20000          # --world 500: in smaller worlds
- *     npm run flows -- --strict               # a strict service, with harder cases
- *     npm run flows -- --exact                # the same with `strict: 'exact'`
  *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
- *     npm run flows -- --release 4ff985d      # unchanged flows, from that release to this code
- *     npm run flows -- --strict --kit 7570615 # the harder cases find the faults of that release
- *     npm run flows -- --races --exact        # only the worlds of races; takes all other options
+ *     npm run flows -- --release cbb9dec      # from that release to this code, and back
+ *     npm run flows -- --kit cbb9dec          # the cases find the faults of that release
+ *     npm run flows -- --payments             # only the worlds of payments, with any other option
+ *     npm run flows -- --races                # only the worlds of races
  *     npm run flows -- --races --case 41      # the calls of one case; --alone: without the others
  *
  * Exits with 1 if a case is wrong.
@@ -17,6 +16,7 @@ import { parseArgs } from 'node:util';
 import { releasedVersion } from '../../../support/processes/released-version.ts';
 import { planWorld } from './cases.ts';
 import { playLoops } from './loop-world.ts';
+import { PaymentSearch } from './payments/payment-search.ts';
 import { RaceSearch } from './races/race-search.ts';
 import { releasedKit } from './released-kit.ts';
 import { playWorld } from './world.ts';
@@ -26,8 +26,8 @@ const WORLD_CASES = 2500;
 /** A search with fewer cases also plays fewer rounds of payouts. */
 const FEW_CASES = 60;
 const SHOWN_FAULTS = 8;
-/** Without `--races`, a world of races has this share of the cases of the other world. */
-const RACE_SHARE = 0.25;
+/** Unless it is played alone, a world of races or payments has this share of the cases. */
+const SHARE = 0.25;
 
 const { values } = parseArgs({
   options: {
@@ -37,8 +37,7 @@ const { values } = parseArgs({
     case: { type: 'string' },
     release: { type: 'string' },
     kit: { type: 'string' },
-    strict: { type: 'boolean', default: false },
-    exact: { type: 'boolean', default: false },
+    payments: { type: 'boolean', default: false },
     races: { type: 'boolean', default: false },
     alone: { type: 'boolean', default: false },
     bail: { type: 'boolean', default: false },
@@ -50,7 +49,7 @@ if (![total, size, first].every((each) => Number.isSafeInteger(each) && each > 0
 }
 if (values.release !== undefined && values.kit !== undefined) throw new Error('give --release or --kit, not both');
 if (values.alone && !(values.races && values.case !== undefined)) throw new Error('--alone needs --races and --case');
-const strict = values.exact ? 'exact' : values.strict;
+if (values.payments && values.races) throw new Error('give --payments or --races, not both');
 const commit = values.release ?? values.kit;
 const released = commit === undefined ? undefined : releasedVersion(commit);
 try {
@@ -61,23 +60,22 @@ try {
     void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
   const sums = { cases: 0, wrong: 0, held: 0, reads: 0, writes: 0 };
   const races = new RaceSearch({
-    strict,
     judgedKit,
     releasedKit: oldKit,
     shownCase: values.case,
     isAlone: values.alone,
   });
-  // Only a release with `oneAtATime` has all the calls that the flows with races make.
-  const hasRaces = values.races || (shown === null && (loaded === undefined || 'oneAtATime' in loaded));
-  for (
-    let seed = first, left = total;
-    left > 0 && !(values.bail && sums.wrong + races.wrong > 0);
-    seed++, left -= size
-  ) {
+  const payments = new PaymentSearch({ judgedKit, releasedKit: oldKit, shownCase: values.case });
+  const hasPrograms = !values.races && !values.payments;
+  const hasRaces = values.races || (hasPrograms && shown === null);
+  const hasPayments = values.payments || (hasPrograms && shown === null);
+  const wrongCases = (): number => sums.wrong + races.wrong + payments.wrong;
+  for (let seed = first, left = total; left > 0 && !(values.bail && wrongCases() > 0); seed++, left -= size) {
     const count = Math.min(size, left);
-    if (hasRaces) await races.play(seed, values.races ? count : Math.ceil(count * RACE_SHARE));
-    if (values.races) continue;
-    const plan = planWorld(seed, count, oldKit !== undefined, strict);
+    if (hasRaces) await races.play(seed, values.races ? count : Math.ceil(count * SHARE));
+    if (hasPayments) await payments.play(seed, values.payments ? count : Math.ceil(count * SHARE));
+    if (!hasPrograms) continue;
+    const plan = planWorld(seed, count, oldKit !== undefined);
     const { faults, held, costs } = await playWorld(plan, { oldKit, judgedKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
@@ -93,10 +91,9 @@ try {
       );
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
-    if (shown === null && judgedKit === undefined && (oldKit === undefined || 'oneAtATime' in oldKit)) {
+    if (shown === null && judgedKit === undefined) {
       const loops = await playLoops(seed, {
         oldKit,
-        isStrict: strict !== false,
         ...(total < FEW_CASES && { rounds: 8 }),
       });
       for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
@@ -111,12 +108,13 @@ try {
   const { user, system } = process.cpuUsage();
   const each = (sum: number): number => Math.round(sum / sums.cases);
   if (hasRaces) console.log(races.summary);
-  if (!values.races)
+  if (hasPayments) console.log(payments.summary);
+  if (hasPrograms)
     console.log(
       `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while; ` +
         `a case takes ${each(sums.reads)} reads, ${each(sums.writes)} commits and ${each((user + system) / 1000)} ms of CPU time`,
     );
-  process.exitCode = sums.wrong + races.wrong === 0 ? 0 : 1;
+  process.exitCode = wrongCases() === 0 ? 0 : 1;
 } finally {
   released?.remove();
 }

@@ -1,13 +1,8 @@
 /** WorldDatabase is the SQLite file of a world. It can be away, be slow, and go back. */
 import type { DatabaseSync } from 'node:sqlite';
 
-import type { Client } from '../../../../src/client/index.ts';
-import { describeFinishedRun } from '../../../../src/kit/flow/record/describe-run.ts';
-import type { FinishedRun } from '../../../../src/kit/flow/records.ts';
-import { readAll } from '../../../../src/kit/flow/run/journal/journal.ts';
 import { kitTableStatements, KvorumError } from '../../../../src/kit/index.ts';
 import type { Database, KitEnvironment } from '../../../../src/kit/index.ts';
-import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';
 import { BOOKS_TABLE } from './flow-code.ts';
 
@@ -85,6 +80,11 @@ export class WorldDatabase {
    */
   async crash(ms: number): Promise<void> {
     await this.write(`update kit_done set result = 'earlier server' where key like 'pulse:%' and result = 'sqlite'`);
+    this.loseAnswer(ms);
+  }
+
+  /** Leaves for `ms` between the next commit and its answer. */
+  loseAnswer(ms: number): void {
     this.#crashesForMs = ms;
   }
 
@@ -107,18 +107,6 @@ export class WorldDatabase {
       const lost = table === 'kit_runs' ? `state <> 'cancelled'` : rows;
       return `delete from ${table} where ${lost}; insert or ignore into ${table} select * from old_${table}`;
     });
-  }
-
-  /** Notes the ends that a service with `keepRuns: 0` has only in the cluster. */
-  async noteResults(client: Client, since: number): Promise<void> {
-    const prefix = new ServiceKeys('orders').allResults;
-    for (const { key, value, modRevision } of (await this.#cluster.run(readAll(client, { prefix }))).entries) {
-      const [flow = '', id = ''] = key.split('/').slice(-2).map(decodeURIComponent);
-      const run = describeFinishedRun({ flow, id }, JSON.parse(value) as FinishedRun);
-      if (run.endedAt! < since) continue;
-      const row = ['orders', flow, id, modRevision, run.state, run.endedAt, JSON.stringify(run.input)];
-      await this.write('insert into ends values (?, ?, ?, ?, ?, ?, ?, ?)', ...row, JSON.stringify(run));
-    }
   }
 
   write(statement: string, ...values: (string | number | null)[]): Promise<void> {

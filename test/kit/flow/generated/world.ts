@@ -22,9 +22,9 @@ import { Books, HOUR_MS, receiptOf } from './books.ts';
 import { keepsIds } from './cases.ts';
 import type { DatabaseEvent, FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
 import { Costs } from './costs.ts';
-import { EDIT_MARK, keepsDeadlines } from './edits.ts';
+import { EDIT_MARK } from './edits.ts';
 import { excused } from './excuses.ts';
-import { CHILD, childFlow, FEW_ATTEMPTS, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
+import { CHILD, childFlow, flowOf, INVALID, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf, lateBooking } from './model.ts';
 import type { Observed } from './model.ts';
@@ -98,8 +98,6 @@ class World {
   readonly #db: DatabaseSync;
   /** Of the newest process. */
   #link: DatabaseLink = { delayMs: 0 };
-  /** Time since which the processes have `keepRuns: 0`. */
-  #switchedOffAt: number | null = null;
   readonly #costs = new Costs();
   readonly #accounts = new Accounts();
   readonly #books = new Map<string, Books>();
@@ -108,15 +106,11 @@ class World {
   readonly #cancelledAt = new Map<string, number>();
   readonly #faults = new Map<string, string[]>();
   readonly #held = new Set<string>();
-  /** Starts of the hours in which owners may be lost without a handoff. */
-  readonly #losses: number[] = [];
   /** Cases that were held or stuck for their code, and cases that have asked for an operator. */
   readonly #misfits = new Set<string>();
   readonly #doubted = new Set<string>();
   /** Cases that the new version has begun, and that were held by code without that version. */
   readonly #tooNew = new Set<string>();
-  /** Cases with a report that the result of a run is gone, for lack of a row in kit_runs. */
-  readonly #forgotten = new Set<string>();
   /**
    * Cases that have to follow one version: they were past the edit, or have come to it or failed
    * only under the new code.
@@ -169,7 +163,7 @@ class World {
     }
     for (const each of cases) {
       if (left.has(each.id)) this.#fault(each.id, `after a rollback, the run stays ${left.get(each.id)}`);
-      else await this.#judge(each);
+      else this.#judge(each);
       this.#judgeCost(each);
       if (left.has(each.id + RIVAL)) this.#fault(each.id, `its rival stays ${left.get(each.id + RIVAL)}`);
     }
@@ -199,7 +193,7 @@ class World {
     const { service, topic } = (code === 'old' && oldKit) || judgedKit;
     const events = topic('warehouse', { noted: NOTE }, { key: 'order' });
     const maxIdleBytes = this.#random.chance(0.5) ? SMALL_IDLE_BYTES : undefined;
-    const keepRuns = this.#switchedOffAt === null ? this.#plan.keepRuns : 0;
+    const { keepRuns } = this.#plan;
     const link = (this.#link = { delayMs: 0 });
     const app: App = await this.#cluster.startProcess(
       async (options) => {
@@ -211,8 +205,6 @@ class World {
           onDoubt: (cause: string, id: string) => {
             this.#options.log?.(`${id}: doubt: ${cause}`);
             if (cause === 'repeated_id') this.#report(id, 'the start has no effect');
-            // A strict service must also name the messages in `onError`.
-            if (cause === 'unread_message' && !this.#plan.isStrict) this.#accounts.doubted(id);
           },
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
@@ -223,7 +215,6 @@ class World {
           environment,
           db: this.#database.linked(options.db!, link, own),
           ...(keepRuns !== undefined && { keepRuns }),
-          ...(this.#plan.isStrict && service === kit.service && { strict: this.#plan.isExact ? 'exact' : true }),
           publishes: [events],
           onError: (error, { key = '' }) => this.#report(key, error),
         });
@@ -233,8 +224,6 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchSlots(),
           works: (id) => void this.#checkDueTimer(id),
-          isExact: this.#plan.isExact,
-          takesDates: judgedKit === kit,
           currentKey: () => judgedKit.currentTrace().key,
           got: (data, life) => this.#accounts.got(data, life),
           log: this.#options.log,
@@ -318,11 +307,9 @@ class World {
     this.#options.log?.(`${id}: ${String(error)}`);
     if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) {
       this.#held.add(id);
-      (/nobody knows|an invalid message/u.test(error.message) ? this.#doubted : this.#misfits).add(id);
+      (/nobody knows|an invalid message|irreversibly/u.test(error.message) ? this.#doubted : this.#misfits).add(id);
       if (error.message.includes('the code lacks it')) this.#tooNew.add(id);
     }
-    const lacksRows = this.#plan.databaseEvents.includes('switched off');
-    if (lacksRows && String(error).includes('nothing undoes it')) this.#forgotten.add(id);
     if (/unexpected error|ERR_INVARIANT/u.test(String(error))) this.#fault(id, String(error));
   }
 
@@ -351,7 +338,6 @@ class World {
 
   async #takeDaysOff(): Promise<void> {
     await this.#stopAll();
-    await this.#noteResults();
     await this.#site.skipDays(2);
     await this.#start(this.#code);
     await this.#startProducer();
@@ -385,7 +371,6 @@ class World {
     const ends = this.#ends();
     for (const { id, repeatHour } of this.#plan.cases)
       if (repeatHour === hour && ends.has(`${id} 1`)) this.#accounts.startedLate(id);
-    await this.#switchDatabase(databaseEvent === 'switched off');
     await this.#closeOlder();
     if (isDown && !isSudden) this.#site.crash(this.#plan.failingCell);
     const tosses = isSudden ? this.#bookedTosses() : 0;
@@ -397,7 +382,6 @@ class World {
     const goesBackEarly = databaseEvent === 'goes back' && this.#random.chance(0.5);
     if (goesBackEarly) await this.#database.goBack();
     const began = this.#now;
-    if (/crash|outage|restore|failover/u.test(event) || databaseEvent !== null) this.#losses.push(began);
     await this.#commit(hour);
     if (isSudden) {
       await this.#failDatabase(databaseEvent);
@@ -422,9 +406,8 @@ class World {
     const isOnlyThisKit =
       this.#options.oldKit === undefined || (this.#code === 'new' && /crash|handoff|deploy/u.test(event));
     await this.#database.recover();
-    if (databaseEvent !== null && this.#plan.isStrict) await cluster.advance(QUIET_MS);
-    if ((databaseEvent === null || this.#plan.isStrict) && isOnlyThisKit) this.#judgeDeadlines(began);
-    await this.#noteResults();
+    if (databaseEvent !== null) await cluster.advance(QUIET_MS);
+    if (isOnlyThisKit) this.#judgeDeadlines(began);
     await this.#operate();
     if (event === 'failover') await this.#failOver(began);
     if (event === 'snapshot') await this.#site.takeSnapshot();
@@ -464,26 +447,9 @@ class World {
     }
   }
 
-  /** Deploys the same code with or without `keepRuns: 0`. */
-  async #switchDatabase(isOff: boolean): Promise<void> {
-    if (isOff === (this.#switchedOffAt !== null)) return;
-    await this.#stopAll();
-    await this.#noteResults();
-    this.#switchedOffAt = isOff ? this.#now : null;
-    await this.#start(this.#code);
-    await this.#cluster.advance('3s');
-  }
-
-  async #noteResults(): Promise<void> {
-    if (this.#switchedOffAt === null) return;
-    for (const client of this.#site.clients) await this.#database.noteResults(client, this.#switchedOffAt);
-  }
-
   async #skipHour(): Promise<void> {
     this.#hours++;
     await this.#site.skip(HOUR_MS);
-    // The first release sees a jump of the time only with the next renewal of its lease.
-    if (this.#options.oldKit !== undefined) await this.#cluster.advance('5s');
   }
 
   async #happen(event: WorldEvent): Promise<void> {
@@ -574,12 +540,13 @@ class World {
       const { trouble } = books;
       books.trouble = null;
       if (trouble !== null) {
-        const { step, isUndo, byHand } = trouble;
-        if (await this.#cluster.run(this.#repair(each, { action: 'settle', step, isUndo, note: 'by hand' }))) byHand();
+        const { step, byHand } = trouble;
+        if (await this.#cluster.run(this.#repair(each, { action: 'settle', step, note: 'by hand' }))) byHand();
       }
       if (isRestarted && ends.get(`${id} 1`) === 'cancelled' && !this.#startedAt.has(`${id} 2`)) {
         const at = this.#now;
-        if (!(await this.#cluster.run(this.#repair(each, { action: 'restart', input: { life: 2 } })))) continue;
+        const repeat = (await this.#read(each))?.lastingSteps;
+        if (!(await this.#cluster.run(this.#repair(each, { action: 'restart', input: { life: 2 }, repeat })))) continue;
         this.#startedAt.set(`${id} 2`, at);
         const sent = messages.map((message) => [message.message, this.#accounts.send(id, message)] as const);
         await this.#apps
@@ -595,27 +562,19 @@ class World {
     await this.#cluster.advance(hasResolved ? QUIET_MS : '1s');
   }
 
-  /** Does what the reason of a run asks for. Resolves with false if that is nothing. */
+  #read({ flow, id }: FlowCase): Promise<kit.RunDescription | null> {
+    return this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow, id }));
+  }
+
+  /** Does what the stop of a run asks for. Resolves with false if that is nothing. */
   async #resolveDoubt(each: FlowCase): Promise<boolean> {
-    const { flow, id } = each;
-    const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow, id }));
-    if (
-      run === null ||
-      !/forgotten its key|no idempotency key|not caught its error|an invalid message/u.test(run.reason ?? '')
-    )
-      return false;
-    const step = /the step (.*?) has taken effect/u.exec(run.reason!)?.[1] ?? '';
-    const effect = step.replace(' v2', '');
-    const books = this.#booksOf(id, (run.input as Partial<Order>).life ?? 1);
-    // Every other operator repeats a held payment without asking its provider.
-    const asks = run.state !== 'held' || this.#resolved % 2 === 0;
-    const isBooked = asks && [...books.bookings.values()].some((booking) => booking.effect === effect);
-    const [result, isUndo] = [receiptOf(effect), run.error !== null];
-    const settle = { action: 'settle', step, isUndo, note: 'it is booked', ...(!isUndo && { result }) } as const;
-    const isDone = await this.#cluster.run(this.#repair(each, isBooked ? settle : { action: 'retry' }));
-    if (isDone && isBooked && isUndo) books.reverse(`${effect} by hand`, { effect, result, results: null });
-    if (isDone && !isBooked) books.retries++;
+    const run = await this.#read(each);
+    if (run?.stop === undefined) return false;
+    const books = this.#booksOf(each.id, (run.input as Partial<Order>).life ?? 1);
+    const repair = repairFor(run.stop, books);
+    const isDone = repair !== null && (await this.#cluster.run(this.#repair(each, repair)));
     this.#resolved += Number(isDone);
+    if (isDone) books.decidedAt = this.#now;
     return isDone;
   }
 
@@ -711,42 +670,29 @@ class World {
     };
   }
 
-  async #judge({ flow, id, edit }: FlowCase): Promise<void> {
+  #judge({ flow, id, edit }: FlowCase): void {
     const follows = edit.follows === 'before' ? 'old' : this.#follows.get(id);
     const programs: Program[] =
       follows === undefined ? [edit.before, edit.after] : [follows === 'old' ? edit.before : edit.after];
     for (const life of this.#startedAt.has(`${id} 2`) ? [1, 2] : [1]) {
-      const states = this.#options.oldKit === undefined ? this.#statesOf(flow, id, life) : await this.#resultsOf(id);
+      const states = this.#statesOf(flow, id, life);
       if (states.length !== 1) {
         this.#fault(id, `kit_runs has the ends ${JSON.stringify(states)}`);
         continue;
       }
       const run = this.#observe(id, life, states[0]!.state, states[0]!.round);
       this.#options.log?.(`${id}: ${JSON.stringify(run)}`);
-      const [fewest = []] = programs
-        .map((program) => faultsOf(program, run, this.#options.oldKit === undefined))
-        .toSorted((a, b) => a.length - b.length);
-      const isReported = (fault: string): boolean => this.#forgotten.has(id) && fault.endsWith('undone 0 times');
-      for (const fault of fewest) if (!isReported(fault)) this.#fault(id, fault);
-      this.#judgePayments(id, this.#booksOf(id, life));
+      const [fewest = []] = programs.map((program) => faultsOf(program, run)).toSorted((a, b) => a.length - b.length);
+      for (const fault of fewest) this.#fault(id, fault);
       if (follows === 'old' && run.bookings.some(({ effect }) => effect === 'new'))
         this.#fault(id, 'the run was past new');
-      const isJudged = this.#plan.isStrict ? !this.#isMisfit(id) : edit.name === 'none' && !this.#held.has(id);
-      const cancelledAt = life === 1 && isJudged ? this.#cancelledAt.get(id) : undefined;
-      const late = lateBooking(run, cancelledAt ?? Infinity, this.#booksOf(id, life).undoneAt);
+      const cancelledAt = life === 1 && !this.#isMisfit(id) ? this.#cancelledAt.get(id) : undefined;
+      const { undoneAt, decidedAt } = this.#booksOf(id, life);
+      const late = lateBooking(run, cancelledAt ?? Infinity, [...undoneAt, decidedAt]);
       if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
       if (wasQueued && run.bookings.length > 0)
         this.#fault(id, 'the run has booked, although it was cancelled before it began');
-    }
-  }
-
-  /** A bank without keys pays no more often than the step's attempts and the operator allow. */
-  #judgePayments(id: string, { payments, retries }: Books): void {
-    for (const [effect, times] of payments) {
-      const losses = this.#losses.filter((at) => at > times[0]! - HOUR_MS / 2 && at < times.at(-1)! + HOUR_MS / 2);
-      const counts = 1 + excused('An owner is lost during a step without a key', losses.length);
-      if (times.length > counts * FEW_ATTEMPTS + retries) this.#fault(id, `${effect} is paid ${times.length} times`);
     }
   }
 
@@ -758,8 +704,8 @@ class World {
   #judgeDeadlines(since: number): void {
     const runsOldCode = this.#code === 'old' || this.#apps.length > 1;
     for (const { id, edit } of this.#plan.cases) {
-      const isJudged = keepsDeadlines(edit) || (this.#plan.isStrict && !this.#isMisfit(id));
-      if (!isJudged || this.#cancelledAt.has(id)) continue;
+      if ((edit.name !== 'none' && edit.name !== 'version' && this.#isMisfit(id)) || this.#cancelledAt.has(id))
+        continue;
       // A run that is being undone begins no wait, even if changed code asks for one in a replay.
       if (this.#booksOf(id, 1).undoneAt.length > 0) continue;
       // The deadline stays, so the wait must end as soon as its function is back.
@@ -788,12 +734,6 @@ class World {
     if (cost > limit) this.#fault(id, `the case has cost ${cost} reads and commits, more than ${limit}`);
   }
 
-  /** The first release has no table kit_runs. */
-  async #resultsOf(id: string): Promise<readonly End[]> {
-    const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow: id, id }));
-    return run === null ? [] : [{ state: run.state, round: null }];
-  }
-
   #statesOf(flow: string, id: string, life: number): readonly End[] {
     const select = `select distinct state, coalesce(input->>'round', 0) as round from ends
       where service = 'orders' and flow = ? and id = ? and ${LIFE} = ?`;
@@ -802,6 +742,22 @@ class World {
       .all(flow, id, life)
       .map(({ state, round }) => ({ state: String(state), round: Number(round) }));
   }
+}
+
+/** Returns null if the run needs no operator, or other code. */
+function repairFor(stop: kit.RunStop, { bookings, reversals }: Books): Repair | null {
+  if (stop.kind === 'invalidMessage') return { action: 'retry' };
+  if (stop.kind === 'pointOfNoReturn') return { action: 'undo' };
+  if (stop.kind !== 'unknownOutcome' || stop.obstacle === undefined) return null;
+  const { step, of, obstacle } = stop;
+  const effect = step.replace(' v2', '');
+  const has = (entries: ReadonlyMap<string, { readonly effect: string }>): boolean =>
+    entries.values().some((each) => each.effect === effect);
+  const settle = { action: 'settle', step, note: 'asked the provider' } as const;
+  if (of === 'undo') return has(reversals) ? settle : { action: 'retry' };
+  // A cancelled child has reversed its own booking.
+  if (has(bookings) && !has(reversals)) return { ...settle, result: receiptOf(effect) };
+  return obstacle === 'ended' || of === 'before undo' ? { ...settle, withoutEffect: true } : { action: 'retry' };
 }
 
 /** Returns a schedule that has only this time in a year. */

@@ -22,7 +22,7 @@ async function startShop(cluster: SimCluster, hasDatabase: boolean) {
   /** Idempotency key → id of the order. */
   const charges = new Map<string, string>();
   const main = async (options: ServiceOptions): Promise<Service> => {
-    const shop = service('shop', { ...options, strict: true });
+    const shop = service('shop', options);
     shop.flow(checkout, async (run, order) => {
       await run.step('charge', ({ key }) => void charges.set(key, run.id), { undo: () => undefined });
       if (order === 'slow') await run.waitFor('go');

@@ -5,7 +5,8 @@ import type { NamedEntry } from '../../../../src/kit/flow/record/describe-run.ts
 import { finishedRecord, MAX_RECORD_BYTES } from '../../../../src/kit/flow/record/finished-record.ts';
 import type { EndedRun } from '../../../../src/kit/flow/record/finished-record.ts';
 import type { RunDescription } from '../../../../src/kit/flow/record/run-description.ts';
-import type { FinishedRun, JournalEntry } from '../../../../src/kit/flow/records.ts';
+import type { StepEntry } from '../../../../src/kit/flow/journal-entry.ts';
+import type { FinishedRun } from '../../../../src/kit/flow/records.ts';
 import * as fc from '../../../support/property.ts';
 
 const NAME = { flow: 'checkout', id: '42' };
@@ -16,7 +17,7 @@ function ended(parts: Partial<EndedRun>): EndedRun {
   return { record: RECORD, entries: [], outcome: {}, at: START + 9000, unused: [], version: undefined, ...parts };
 }
 
-function step(name: string, order: number, fields: Partial<JournalEntry> = {}): NamedEntry {
+function step(name: string, order: number, fields: Partial<StepEntry> = {}): NamedEntry {
   return [encodeURIComponent(name), { type: 'step', order, at: START + order, end: START + order + 1, ...fields }];
 }
 

@@ -50,7 +50,10 @@ test('the first failure comes at once, with the time of the next attempt and the
 
 test('many runs report each step and undo once a minute', async () => {
   await startRuns(10, async (run) => {
-    if (run.id === '1') await run.step('reserve', () => 1, { undo: fail }).then(fail);
+    if (run.id === '1')
+      await run
+        .step('reserve', () => 1, { undo: fail, undoRetryFor: '1h' })
+        .then(() => Promise.reject(new Error('sold out')));
     await run.step('charge', fail, { attempts: 100 });
   });
   await cluster.advance('110s');

@@ -73,7 +73,7 @@ test('a run is described while it runs, while it waits, and after its end at ano
 test('a failed run has its whole error, and its undos in their order', async () => {
   const release = failing(1);
   const app = await startFlow(cluster, async (run) => {
-    await run.step('reserve', () => 1, { undo: release });
+    await run.step('reserve', () => 1, { undo: release, undoRetryFor: '1h' });
     await run.step('charge', () => 2, { undo: () => undefined });
     await run.step('ship', () => {
       throw new NonRetryableError('x'.repeat(1500), { cause: Object.assign(new Error('closed'), { code: 'E7' }) });

@@ -101,9 +101,9 @@ describe('a service with a database', () => {
 
   test('keeps a row for each run of an id, finds the newest, and deletes them after keepRuns', async () => {
     const { orders, flow } = await start({ keepRuns: '5m' });
-    await cluster.run(orders.execute(flow, '1', 'first'));
-    await deleteRecords();
+    await cluster.run(Promise.allSettled([orders.execute(flow, '1', 'bad')]));
     await cluster.advance('3m');
+    await cluster.run(orders.restart(flow, '1', { input: 'second' }));
     await cluster.run(orders.execute(flow, '1', 'second'));
     await deleteRecords();
     expect([ids(), await cluster.run(orders.run(flow, '1'))]).toMatchObject([['1', '1'], { result: 'second' }]);
@@ -121,38 +121,35 @@ describe('a service with a database', () => {
 
   const FAULTS = { refuses: () => Promise.reject(outage), hangs: () => new Promise<never>(() => undefined) };
 
-  test.each(['refuses', 'hangs'] as const)(
-    'ends runs while the database %s, and stores their rows later',
-    async (fault) => {
-      const { orders, flow } = await start();
-      beforeInsert = FAULTS[fault];
-      for (const id of ['1', '2']) expect(await cluster.run(orders.execute(flow, id, id), 2000)).toBe(id);
-      await deleteRecords();
-      expect([ids(), await cluster.run(orders.run(flow, '2'))]).toMatchObject([[], { result: '2' }]);
-      beforeInsert = () => Promise.resolve();
-      await cluster.advance('40s');
-      expect([ids(), await keysOf(cluster, 'rows/'), errors]).toEqual([['1', '2'], [], []]);
-    },
-  );
+  test.each(['refuses', 'hangs'] as const)('ends no run while the database %s', async (fault) => {
+    const { orders, flow } = await start();
+    beforeInsert = FAULTS[fault];
+    const results = Promise.all(['1', '2'].map((id) => orders.execute(flow, id, id)));
+    await cluster.advance('10s');
+    expect([ids(), await cluster.run(orders.run(flow, '2'))]).toMatchObject([[], { state: 'running' }]);
+    beforeInsert = () => Promise.resolve();
+    expect([await cluster.run(results), ids(), errors]).toEqual([['1', '2'], ['1', '2'], []]);
+  });
 
   test('does not use a connection for each run while the table is locked', async () => {
     const { orders, flow } = await start();
     beforeInsert = FAULTS.hangs;
     for (let id = 0; id < 20; id++) {
-      await cluster.run(orders.execute(flow, `${id}`, id));
+      await cluster.run(orders.startRun(flow, `${id}`, id));
       await cluster.advance('1s');
     }
-    // The first run, and the move of its row.
-    expect(commits).toBe(2);
+    expect(commits).toBe(1);
   });
 
-  test('stores the deferred rows of an instance that has ended', async () => {
-    const first = await start();
-    beforeInsert = FAULTS.hangs;
-    await cluster.run(first.orders.execute(first.flow, '1', 1));
-    await cluster.run(first.orders.close(), 2000);
+  test('finds a row that an earlier release has deferred, and moves it to the database', async () => {
+    const record = { run: 'a', at: kitEnvironment(cluster).wallNow(), result: 7 };
+    const row = { flow: 'checkout', id: '1', revision: 5, token: 1, record };
+    await cluster.run(cluster.client().put('kit/s/orders/rows/checkout/1/0000000000000005', JSON.stringify(row)));
+    beforeInsert = FAULTS.refuses;
+    const { orders, flow } = await start();
+    expect([ids(), await cluster.run(orders.run(flow, '1'))]).toMatchObject([[], { result: 7 }]);
     beforeInsert = () => Promise.resolve();
-    await start();
+    await cluster.advance('10s');
     expect([ids(), await keysOf(cluster, 'rows/')]).toEqual([['1'], []]);
   });
 
@@ -161,21 +158,21 @@ describe('a service with a database', () => {
     connection.exec(`create trigger picky before insert on kit_runs when new.id = '3'
       begin select raise(abort, 'not this one'); end`);
     beforeInsert = () => new Promise((resolve) => void cluster.time.schedule(100, () => resolve(null)));
-    await cluster.run(Promise.all(['1', '2', '3', '4'].map((id) => orders.execute(flow, id, id))));
-    expect([ids(), await keysOf(cluster, 'rows/')]).toEqual([['1', '2', '4'], []]);
-    expect(errors).toMatchObject([{ message: 'not this one' }]);
+    const results = Promise.all(['1', '2', '3', '4'].map((id) => orders.execute(flow, id, id)));
+    await cluster.advance('10s');
+    expect([ids(), errors]).toMatchObject([['1', '2', '4'], [{ message: 'not this one' }]]);
+    connection.exec('drop trigger picky');
+    expect(await cluster.run(results)).toEqual(['1', '2', '3', '4']);
   });
 
-  test('works without the table, says so once, and uses the table after a migration', async () => {
+  test('runs wait without the table, say what to do, and continue after a migration', async () => {
     const { orders, flow } = await start();
     connection.exec('drop table kit_runs');
-    for (const id of ['1', '2']) await cluster.run(orders.execute(flow, id, id));
-    expect(await cluster.run(orders.run(flow, '404'))).toBeNull();
-    await cluster.advance('61s');
+    const result = orders.execute(flow, '1', 1);
+    await cluster.advance('5s');
+    expect(errors[0]).toMatchObject({ code: 'ERR_CONFIG', message: expect.stringContaining('kvorum kit tables') });
     await cluster.run(real.createTables());
-    await cluster.run(orders.execute(flow, '3', 3));
-    expect(errors).toMatchObject([{ code: 'ERR_CONFIG', message: expect.stringContaining('kvorum kit tables') }]);
-    expect([ids(), await keysOf(cluster, 'rows/')]).toEqual([['3'], []]);
+    expect([await cluster.run(result), ids()]).toEqual([1, ['1']]);
   });
 
   test('writes no row with keepRuns 0, and refuses a keepRuns that is no duration', async () => {

@@ -5,7 +5,6 @@ import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import type { Run, StepOptions } from '../../../../src/kit/index.ts';
 import { ID, LedgerWorld, type Code } from '../ledger-world.ts';
 
-const EXACT = { strict: 'exact' } as const;
 const never = (): Promise<never> => new Promise(() => undefined);
 
 function checkout(world: LedgerWorld, cache: () => unknown, hasUndo = true, options: StepOptions = {}): Code {
@@ -22,7 +21,6 @@ function checkout(world: LedgerWorld, cache: () => unknown, hasUndo = true, opti
 }
 
 interface Settings {
-  readonly strict?: boolean | 'exact';
   readonly hadUndo?: boolean;
   readonly options?: StepOptions;
 }
@@ -30,19 +28,13 @@ interface Settings {
 /** Charges an order, deploys the refund behind `cache`, and cancels the order. */
 async function cancelBehind(
   cache: (world: LedgerWorld) => unknown,
-  { strict = 'exact', hadUndo = false, options = {} }: Settings = {},
+  { hadUndo = false, options = {} }: Settings = {},
 ): Promise<LedgerWorld> {
   const world = await LedgerWorld.create();
-  await world.up(
-    checkout(world, () => undefined, hadUndo, options),
-    { strict },
-  );
+  await world.up(checkout(world, () => undefined, hadUndo, options));
   await world.start();
   await world.down();
-  await world.up(
-    checkout(world, () => cache(world), true, options),
-    { strict },
-  );
+  await world.up(checkout(world, () => cache(world), true, options));
   await world.cancel();
   await world.cluster.advance('15s');
   return world;
@@ -55,7 +47,7 @@ test.each([
   ['a deploy has added', {}],
   ['the step has always had', { hadUndo: true }],
   ['a deploy has given to an added step', { options: { added: 'run' } as const }],
-])('an exact run is held until its promise resolves, and makes the refund that %s', async (_, settings) => {
+])('a run is held until its promise resolves, and makes the refund that %s', async (_, settings) => {
   const world = await cancelBehind(({ delay }) => delay(25_000), settings);
   expect(await books(world)).toBe(HELD);
   expect((await world.order()).reason).toContain('ends when the code has reached the step charge');
@@ -68,10 +60,7 @@ test.each(['close', 'crash'])('the next owner refunds after a %s during the prom
   const since = world.now;
   await (end === 'close' ? world.down() : world.crash());
   expect(world.now - since).toBeLessThan(5000);
-  await world.up(
-    checkout(world, () => world.delay(25_000)),
-    EXACT,
-  );
+  await world.up(checkout(world, () => world.delay(25_000)));
   await world.cluster.advance('45s');
   expect(await books(world)).toBe(REFUNDED);
 });
@@ -101,7 +90,7 @@ test.each([false, true])('an operator can end a run that never reaches its step 
   expect(await books(world)).toBe('cancelled: reserved,charged');
 });
 
-test('an exact run ends if its replay lacks only waits, which have no undo', async () => {
+test('a run ends if its replay lacks only waits, which have no undo', async () => {
   const world = await LedgerWorld.create();
   const code =
     (cache: () => unknown): Code =>
@@ -111,22 +100,13 @@ test('an exact run ends if its replay lacks only waits, which have no undo', asy
         await cache();
         await run.waitFor('packed');
       });
-  await world.up(
-    code(() => undefined),
-    EXACT,
-  );
+  await world.up(code(() => undefined));
   await world.start();
   await world.down();
-  await world.up(code(never), EXACT);
+  await world.up(code(never));
   await world.cancel();
   await world.cluster.advance('25s');
   expect([await books(world), [...world.doubts]]).toEqual(['cancelled: charged,refunded', []]);
-});
-
-test.each([false, true])('a run with strict: %s ends without the refund, and warns', async (strict) => {
-  const world = await cancelBehind(({ delay }) => delay(25_000), { strict });
-  await world.cluster.advance('15s');
-  expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
 });
 
 test.each<[string, (run: Run) => unknown]>([
@@ -139,16 +119,18 @@ test.each<[string, (run: Run) => unknown]>([
     (run) => run.step('reserve', () => 1).then(() => run.step('book', () => 1, { was: 'reserve' })),
   ],
   ['has dropped its steps', (run) => run.waitFor('packed')],
-])('a cancel ends an exact run with a warning if its function %s', async (_, changed) => {
+])('a cancelled run is held until its steps are declared as removed if its function %s', async (_, changed) => {
   const world = await LedgerWorld.create();
-  await world.up(
-    checkout(world, () => undefined, false),
-    EXACT,
-  );
+  await world.up(checkout(world, () => undefined, false));
   await world.start();
   await world.down();
-  await world.up((orders) => orders.flow('checkout', (run) => changed(run)), EXACT);
+  await world.up((orders) => orders.flow('checkout', (run) => changed(run)));
   await world.cancel();
   await world.cluster.advance('25s');
-  expect([await books(world), [...world.doubts]]).toEqual(['cancelled: reserved,charged', ['guessed_order']]);
+  expect(await books(world)).toBe('held: reserved,charged');
+  expect((await world.order()).reason).toContain('kvorum kit continue --removed');
+  const order = { service: 'orders', flow: 'checkout', id: '42' };
+  await world.cluster.run(continueRun(world.cluster.client(), order, { removed: ['reserve', 'charge'] }));
+  await world.cluster.advance('25s');
+  expect(await books(world)).toBe('cancelled: reserved,charged');
 });

@@ -64,13 +64,17 @@ test('a cancel reaches the child of a step without an undo, also after a crash',
   await world.cancel();
   await world.up(code);
   await world.cluster.advance('30s');
+  // Nothing shows what the step has done before the crash.
+  expect((await world.order()).stop).toMatchObject({ kind: 'unknownOutcome', step: 'pay', obstacle: 'ended' });
+  await world.repair({ action: 'settle', step: 'pay', withoutEffect: true, note: 'it has only waited' }, 1000);
+  await world.cluster.advance('1s');
   expect([(await world.order()).state, world.effects]).toEqual(['cancelled', []]);
 });
 
 test.each([
-  [undefined, 'failed', ['polled', 'refunded']],
-  ['hold', 'held', ['polled']],
-] as const)('a step ends its own calls after the function has thrown (onBug: %s)', async (onBug, state, effects) => {
+  [Error, 'failed', ['polled', 'refunded']],
+  [TypeError, 'held', ['polled']],
+] as const)('a step ends its own calls after the function has thrown (%#)', async (Thrown, state, effects) => {
   const world = await LedgerWorld.create();
   const checkout = async (run: Run<number>): Promise<void> => {
     await run.step('charge', () => null, { undo: world.effect('refunded') });
@@ -80,14 +84,14 @@ test.each([
     };
     const stock = run
       .step('stock', () => world.delay(100).then(() => Promise.reject(new NonRetryableError('none'))))
-      .catch(() => Promise.reject(new TypeError('no handler')));
+      .catch(() => Promise.reject(new Thrown('no handler')));
     await Promise.all([
       run.step('poll', poll),
       run.sleep('1s').then(() => run.step('late', world.effect('late'))),
       stock,
     ]);
   };
-  await world.up((orders) => orders.flow('checkout', checkout, { onBug }));
+  await world.up((orders) => orders.flow('checkout', checkout));
   await world.start();
   await world.cluster.advance('3s');
   expect([(await world.order()).state, world.effects]).toEqual([state, effects]);

@@ -153,7 +153,7 @@ test('a step that the cancel has ended does not reject in the replay of the next
   expect([rejections, world.bookings]).toEqual([[], ['charge', 'undo charge']]);
 });
 
-test('a step that calls a wait is undone by the next owner', async () => {
+test('a step that calls a wait is undone by the next owner once its outcome is known', async () => {
   const world = await RepairWorld.create(({ run, bank, delay }) => {
     const work = (): Promise<unknown> => delay(3000).then(() => run.waitFor('packed'));
     return run.step('outer', work, { undo: () => bank.post('/bookings', 'undo outer') });
@@ -161,6 +161,8 @@ test('a step that calls a wait is undone by the next owner', async () => {
   const app = await world.startOrder();
   await world.repair(CANCEL);
   await restart(world.cluster, app);
+  await world.reaches('stuck');
+  await world.repair({ action: 'settle', step: 'outer', withoutEffect: true, note: 'it has only waited' });
   await world.reaches('cancelled');
   expect(world.bookings).toEqual(['undo outer']);
 });
@@ -176,8 +178,6 @@ const INNER_CALLS: Readonly<Record<string, (run: Run) => Promise<unknown>>> = {
  * repeated. A process that crashes at once has not stored the end of the inner call.
  */
 async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'later crash' | 'timeout') {
-  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
   let charges = 0;
   const refunds: unknown[] = [];
   const world = await RepairWorld.create(({ run, delay }) => {
@@ -196,21 +196,29 @@ async function cancelAfterInnerCall(inner: string, fault: 'crash at once' | 'lat
   expect(charges).toBe(1);
   await world.repair(CANCEL);
   if (fault !== 'timeout') await world.cluster.run(app.start());
-  await world.reaches('cancelled');
-  return { refunds, warnings: warn.mock.calls.map(([message]) => String(message)) };
+  return { world, refunds };
 }
 
 test.each(
   Object.keys(INNER_CALLS).flatMap((inner) => [[inner, 'crash at once'] as const, [inner, 'timeout'] as const]),
-)('a cancel warns if an undo misses a charge that follows %s inside its step, after a %s', async (inner, fault) => {
-  expect(await cancelAfterInnerCall(inner, fault)).toEqual({
-    refunds: [undefined],
-    warnings: [expect.stringMatching(/the step pay of the run "1" has no result, .* undo may get no result/u)],
+)('an operator gives the undo a charge that follows %s inside its step, after a %s', async (inner, fault) => {
+  const { world, refunds } = await cancelAfterInnerCall(inner, fault);
+  expect((await world.reaches('stuck')).stop).toEqual({
+    kind: 'unknownOutcome',
+    step: 'pay',
+    of: 'before undo',
+    obstacle: 'ended',
   });
+  expect(refunds).toEqual([]);
+  await world.repair({ action: 'settle', step: 'pay', result: 'receipt', note: 'the bank has it' });
+  await world.reaches('cancelled');
+  expect(refunds).toEqual(['receipt']);
 });
 
 test.each(Object.keys(INNER_CALLS))('the next owner gets past %s inside a step if its end is stored', async (inner) => {
-  expect(await cancelAfterInnerCall(inner, 'later crash')).toEqual({ refunds: ['receipt'], warnings: [] });
+  const { world, refunds } = await cancelAfterInnerCall(inner, 'later crash');
+  await world.reaches('cancelled');
+  expect(refunds).toEqual(['receipt']);
 });
 
 test('a cancelled run shows its wait as abandoned, during its undos and after them', async () => {

@@ -20,10 +20,10 @@ test('a failed run starts again with its whole input and new keys, and callers g
   db.exec('create table counts (n int)');
   const app = await world.startOrder('x'.repeat(20_000), { db });
   await world.reaches('failed');
-  await world.repair(RESTART);
+  await world.repair({ ...RESTART, repeat: ['count'] });
   await world.reaches('failed');
   isSoldOut = false;
-  expect(await app.run(({ orders, flow }) => orders.restart(flow, '1', { author: 'bob' }))).toEqual({
+  expect(await app.run(({ orders, flow }) => orders.restart(flow, '1', { author: 'bob', repeat: ['count'] }))).toEqual({
     isApplied: true,
   });
   expect(await world.cluster.run(outcomeOf(app, '1'))).toBe(20_000);
@@ -56,8 +56,10 @@ test('a run that an older version has ended needs an input', async () => {
   const [key] = await keysOf(world.cluster, 'd/');
   const record = { run: 'a', at: 1, error: { name: 'Error', message: 'sold out' } };
   await world.cluster.run(world.operator.put(`kit/s/orders/${key!}`, JSON.stringify(record)));
-  await expect(world.repair(RESTART)).rejects.toThrow('its input is not stored. Give an input');
-  await world.repair({ ...RESTART, input: 7 });
+  // The record does not name the steps either.
+  await expect(world.repair(RESTART)).rejects.toThrow('would do so again: "*"');
+  await expect(world.repair({ ...RESTART, repeat: ['*'] })).rejects.toThrow('its input is not stored. Give an input');
+  await world.repair({ ...RESTART, input: 7, repeat: ['*'] });
   expect((await world.reaches('finished')).result).toBe(7);
 });
 

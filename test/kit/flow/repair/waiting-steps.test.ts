@@ -33,7 +33,7 @@ test.each([
 
 test.each([
   ['is kept', [{ result: 'charge is booked' }], 0],
-  ['is gone', [{ result: undefined }], 1],
+  ['is gone', [{ result: 'by phone' }], 1],
 ])('a run has finished behind a cancelled step, and its result %s', async (_fate, undos, reports) => {
   const undone: unknown[] = [];
   let isBroken = false;
@@ -62,6 +62,11 @@ test.each([
     await world.cluster.run(world.operator.delete(new ServiceKeys('orders').finished('checkout', 'payment')));
   isBroken = false;
   await world.repair({ action: 'retry' });
+  if (reports > 0) {
+    await world.cluster.advance('5s');
+    expect([(await world.order()).stop?.kind, undone]).toEqual(['unknownOutcome', []]);
+    await world.repair({ action: 'settle', step: 'pay', result: 'by phone', note: 'the bank has it' });
+  }
   await world.reaches('cancelled');
   expect([world.bookings, undone]).toEqual([['charge'], undos]);
   expect(reportsOf(app, /the run payment of checkout .* nothing undoes it/u)).toHaveLength(reports);
@@ -98,15 +103,16 @@ test('a step that is repeated before its undo is shown so, and the undo gets its
   let isDown = true;
   const world = await RepairWorld.create(({ run }) =>
     run.step('charge', () => (isDown ? Promise.reject(new Error('no answer')) : { payment: 7 }), {
-      attempts: 1,
+      retryFor: '1h',
       undo: ({ result }) => refunded.push(result),
     }),
   );
   await world.startOrder();
-  await world.cluster.advance('10s');
+  await world.repair(CANCEL);
+  await world.cluster.advance('30s');
   expect((await world.order()).steps).toMatchObject([{ name: 'charge', undo: { isRepeatingStep: true } }]);
   isDown = false;
-  await world.reaches('failed');
+  await world.reaches('cancelled');
   expect(refunded).toEqual([{ payment: 7 }]);
 });
 

@@ -5,28 +5,42 @@ import { RunMachine } from '../../../../src/kit/flow/run/run-machine.ts';
 import type { RunEffect, RunFacts } from '../../../../src/kit/flow/run/run-machine.ts';
 import { BOTH, enumerate } from '../../../support/enumerate.ts';
 
+type Failure = Pick<
+  RunFacts,
+  'failure' | 'undos' | 'unreachedStep' | 'hasUnresolvedStep' | 'mayHoldUndos' | 'undoStop'
+>;
+
 interface Decision extends RunFacts {
   readonly outcome: 'none' | 'returned' | 'bug';
   readonly effect: RunEffect['type'] | undefined;
 }
 
-const DECISIONS = enumerate<Omit<Decision, 'effect'>>({
+const BUG = { kind: 'mistake', problem: 'no country' } as const;
+const SHIPPED = { kind: 'pointOfNoReturn', after: 'ship', problem: 'cancelled', isFinal: true } as const;
+
+/** Facts that only a failed run has. */
+const FAILURES = enumerate<Failure>({
+  failure: [null, 'error', 'cancel'],
+  undos: ['none', 'declared', 'missing'],
+  unreachedStep: [null, 'charge'],
+  hasUnresolvedStep: BOTH,
+  mayHoldUndos: BOTH,
+  undoStop: [null, SHIPPED],
+}).filter(({ failure, undos, unreachedStep, hasUnresolvedStep, mayHoldUndos, undoStop }) => {
+  if (failure === null) return undos === 'none' && !(unreachedStep || hasUnresolvedStep || mayHoldUndos || undoStop);
+  // An irreversible step has either taken effect, or is unresolved.
+  return undoStop === null ? !mayHoldUndos || hasUnresolvedStep : mayHoldUndos;
+});
+
+const DECISIONS = enumerate<Omit<Decision, 'effect' | keyof Failure>>({
   replay: enumerate<RunFacts['replay']>({
     isComplete: BOTH,
     takesNewResults: BOTH,
     isStill: BOTH,
     owesResults: BOTH,
-    isMisled: BOTH,
-    isExact: BOTH,
     mismatch: [null, 'the code lacks a step'],
-  }).filter(
-    ({ isComplete, owesResults, isMisled, mismatch }) =>
-      !isComplete || (!owesResults && !isMisled && mismatch === null),
-  ),
+  }).filter(({ isComplete, owesResults, mismatch }) => !isComplete || (!owesResults && mismatch === null)),
   outcome: ['none', 'returned', 'bug'],
-  failure: [null, 'error', 'cancel'],
-  undos: ['none', 'declared', 'missing'],
-  unreachedStep: [null, 'charge'],
   hasOpenStep: BOTH,
   isBackingOff: BOTH,
   hasOpenWait: BOTH,
@@ -35,11 +49,13 @@ const DECISIONS = enumerate<Omit<Decision, 'effect'>>({
   isInterrupted: BOTH,
   isCancelDue: BOTH,
   isStopping: BOTH,
-}).map((facts): Decision => {
-  const machine = new RunMachine();
-  if (facts.outcome !== 'none') machine.returned(facts.outcome === 'bug' ? 'the code has a bug' : null);
-  return { ...facts, effect: machine.decide(facts)?.type };
-});
+})
+  .flatMap((facts) => FAILURES.map((failure) => ({ ...facts, ...failure })))
+  .map((facts): Decision => {
+    const machine = new RunMachine();
+    if (facts.outcome !== 'none') machine.returned(facts.outcome === 'bug' ? BUG : null);
+    return { ...facts, effect: machine.decide(facts)?.type };
+  });
 
 test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
   ['advance', 'a complete replay of a run without a failure', (f) => f.replay.isComplete && f.failure === null],
@@ -53,10 +69,18 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
   ['undo', 'all stored results, unless nothing is undone', (f) => !f.replay.owesResults || f.undos === 'none'],
   [
     'undo',
-    'a replay that has reached all steps, if an exact run is cancelled',
-    (f) => f.replay.isComplete || f.unreachedStep === null || !f.replay.isExact || f.failure !== 'cancel',
+    'a replay that has reached all steps, if the run is cancelled',
+    (f) => f.replay.isComplete || f.unreachedStep === null || f.failure !== 'cancel',
   ],
   ['undo', 'no open child', (f) => !f.hasOpenChildren],
+  ['undo', 'the outcomes of all steps', (f) => !f.hasUnresolvedStep],
+  ['undo', 'no point of no return, unless nothing is undone', (f) => f.undoStop === null || f.undos === 'none'],
+  [
+    'resolve',
+    'a failure, an unresolved step, and no open step',
+    (f) => f.failure !== null && f.hasUnresolvedStep && !f.hasOpenStep,
+  ],
+  ['closeChildren', 'no irreversible step that may have taken effect', (f) => !f.mayHoldUndos],
   ['conclude', 'no open child, unless it stores a failure', (f) => !f.hasOpenChildren || f.hasThrown],
   [
     'closeChildren',
@@ -64,14 +88,17 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
     (f) => f.failure !== null || (f.replay.isComplete && f.outcome === 'returned' && !f.hasThrown),
   ],
   ['stick', 'a missing undo', (f) => f.failure !== null && f.undos === 'missing'],
-  ['hold', 'a mismatch or a bug', (f) => f.replay.mismatch !== null || f.outcome === 'bug'],
+  [
+    'hold',
+    'a mismatch, a bug or a point of no return',
+    (f) => f.replay.mismatch !== null || f.outcome === 'bug' || f.undoStop !== null,
+  ],
   ['advanceInner', 'an open step, and no failure', (f) => f.hasOpenStep && f.failure === null],
   [
     'giveUp',
     'a complete replay that has thrown, and no attempt under way',
     (f) => f.replay.isComplete && f.outcome === 'returned' && f.hasThrown && f.isBackingOff && f.failure === null,
   ],
-  ['replayAgain', 'a wrong skip, and no open step', (f) => f.replay.isMisled && !f.hasOpenStep],
   ['handOver', 'no open step', (f) => !f.hasOpenStep],
 ])('%s needs %s', (type, _condition, isMet) => {
   const decisions = DECISIONS.filter(({ effect }) => effect === type);

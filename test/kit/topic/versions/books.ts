@@ -25,7 +25,7 @@ export interface Entry {
 }
 
 export interface ProgramOptions {
-  readonly version?: string;
+  readonly version?: string | undefined;
   /** Runs before an event is entered. */
   readonly before?: (entry: Entry) => unknown;
 }

@@ -47,8 +47,7 @@ export class DeployModel {
       const instances = { old: current, next, audit };
       for (let i = 0; i < FAULTS_PER_DEPLOY; i++) await this.#fault(instances);
       await this.#end(current);
-      // An old instance that has restarted is not told from a rollback: the operator decides.
-      if (current.starts > 1 && before.includes(changed)) await this.#giveUp(changed);
+      if (before.includes(changed)) await this.#giveUp(changed);
       current = next;
       await this.#publish();
       await this.#wait(() => this.#missing().length === 0);
@@ -87,13 +86,10 @@ export class DeployModel {
     else await this.#books.close(instance);
   }
 
-  /** Drops the events of a removed handler, also those that wait behind other events. */
+  /** Drops the events of a removed handler, after the lease of its last instance has ended. */
   async #giveUp(name: EventName): Promise<void> {
-    for (let turn = 0; turn < 20; turn++) {
-      await this.#cluster.advance('11s');
-      await this.#books.drop(name);
-      if ((await this.#books.parkedKeys()) === 0) return;
-    }
+    await this.#cluster.advance('11s');
+    await this.#books.drop(name);
   }
 
   async #publish(): Promise<void> {

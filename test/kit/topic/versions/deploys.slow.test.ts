@@ -1,12 +1,13 @@
 /** Instances of one service that have different handlers. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { json } from '../../../../src/client/index.ts';
-import { service, topic } from '../../../../src/kit/index.ts';
+import { KvorumError } from '../../../../src/errors.ts';
+import { NonRetryableError, service, topic } from '../../../../src/kit/index.ts';
+import { listParked } from '../../../../src/kit/topic/inspection.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';
 import { Books, byOrder, orderEvents } from './books.ts';
-import type { Instance } from './books.ts';
+import type { Entry, Instance } from './books.ts';
 
 const ORDERS = Array.from({ length: 12 }, (_, i) => `o${i}`);
 const HISTORY = 'kit/s/books/handlers';
@@ -57,15 +58,90 @@ test('an old instance that starts while the new version is down skips none of it
   await expectAllEntered(books);
 });
 
-test('after a rollback, the events of the removed handler are skipped, counted and reported once', async () => {
+test.each([
+  ['without a version', [undefined, undefined, undefined]],
+  ['to the old build', ['1', '2', '1']],
+  ['by a reverted commit', ['1', '2', '3']],
+])('after a rollback %s, events wait until their handler is back', async (_, [first, second, third]) => {
   const books = new Books(cluster);
-  await books.close(await books.start(['paid']));
+  await books.close(await books.start(['paid'], { version: first }));
+  await books.close(await books.start(['paid', 'refunded'], { version: second }));
+  await books.start(['paid'], { version: third });
+  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.advance('70s');
+  expect(books.entries).toEqual([]);
+  expect(books.reports).toEqual([expect.stringContaining('kvorum kit drop books orders --event refunded')]);
+  await books.start(['paid', 'refunded']);
+  await expectAllEntered(books);
+});
+
+test('events that were dropped, or have never had a handler, are ignored and counted', async () => {
+  const books = new Books(cluster);
   await books.close(await books.start(['paid', 'refunded']));
-  const old = await books.start(['paid']);
+  await books.drop('refunded');
+  const next = await books.start(['paid']);
   for (const name of ['refunded', 'audited', 'paid'] as const) await books.publish(name, ORDERS);
   await cluster.until(() => books.entries.length === ORDERS.length, 'the later events');
-  expect([await counted(old, 'skipped'), await counted(old, 'ignored')]).toEqual([ORDERS.length, ORDERS.length]);
-  expect(books.reports).toEqual([expect.stringContaining('books skips the events orders.refunded')]);
+  expect([await counted(next, 'ignored'), books.reports]).toEqual([2 * ORDERS.length, []]);
+});
+
+test('one drop also gives up the events that are parked behind other events', async () => {
+  const books = new Books(cluster);
+  await books.close(await books.start(['paid', 'refunded']));
+  await books.start(['paid']);
+  for (const name of ['refunded', 'paid', 'refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.advance('15s');
+  await books.drop('refunded');
+  await cluster.advance('15s');
+  expect(byOrder(books.entries)).toEqual(byOrder(books.published.filter(({ name }) => name === 'paid')));
+});
+
+test('parked events stay if the cluster has lost the history of their handler', async () => {
+  const books = new Books(cluster);
+  await books.close(await books.start(['paid', 'refunded']));
+  const old = await books.start(['paid']);
+  await books.publish('refunded', ORDERS);
+  await cluster.advance('15s');
+  await books.close(old);
+  await cluster.run(cluster.client().delete(HISTORY));
+  await cluster.run(old.start());
+  await cluster.advance('15s');
+  await books.start(['paid', 'refunded']);
+  await expectAllEntered(books);
+});
+
+test.each([
+  ['the first attempt of the owner', ['refunded'], 1],
+  ['a retry of the owner', ['refunded'], 2],
+  ['an attempt of a delegate', ['paid'], 1],
+] as const)('a NonRetryableError in %s leaves the event to an operator at once', async (_, names, last) => {
+  const books = new Books(cluster);
+  const attempts = new Map<string, number>();
+  const before = ({ order }: Entry): never => {
+    attempts.set(order, (attempts.get(order) ?? 0) + 1);
+    throw attempts.get(order)! < last ? new Error('the bank is closed') : new NonRetryableError('no such account');
+  };
+  await books.start(names, { before });
+  await books.start(['refunded'], { before });
+  await cluster.advance('10s');
+  await books.publish('refunded', ORDERS);
+  await cluster.advance('90s');
+  expect([...attempts.values()]).toEqual(ORDERS.map(() => last));
+  const parked = await cluster.run(listParked(cluster.client(), 'books'));
+  expect(parked).toMatchObject(ORDERS.map(() => ({ due: null, error: 'no such account' })));
+});
+
+test('a handler is tried again after a response such as 401', async () => {
+  const books = new Books(cluster);
+  const cause = new KvorumError('ERR_HTTP_RESPONSE', 'the token has expired', { details: { status: 401 } });
+  let attempts = 0;
+  await books.start(['paid'], {
+    before: () => {
+      if (++attempts === 1) throw new NonRetryableError(cause.message, { cause });
+    },
+  });
+  await books.publish('paid', ['o1']);
+  await expectAllEntered(books);
 });
 
 test('an operator gives up the events of a version that does not return', async () => {
@@ -117,21 +193,6 @@ test('a delegated event is tried again if its handler fails, or ends the process
   await cluster.run(refunds.start());
   await expectAllEntered(books);
   expect(new Set(books.reports)).toEqual(new Set(['the bank is closed']));
-});
-
-test('events of a removed handler wait for an instance of an earlier release only while it lives', async () => {
-  const books = new Books(cluster);
-  const client = cluster.client();
-  // Such an instance has no part in the history, and takes no delegated events.
-  const list = { since: 1, topics: [['orders', ['paid', 'refunded']]], seen: Number.MAX_SAFE_INTEGER };
-  await cluster.run(client.with(json()).put('kit/s/books/h/earlier', list));
-  await books.start(['paid']);
-  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
-  await cluster.advance('10s');
-  expect(await books.parkedKeys()).toBe(ORDERS.length);
-  await cluster.run(client.delete('kit/s/books/h/earlier'));
-  await cluster.until(() => books.entries.length === ORDERS.length, 'the later events');
-  expect(books.entries.map(({ name }) => name)).not.toContain('refunded');
 });
 
 test('a program that lacks a topic of the other instances reports that', async () => {
@@ -200,11 +261,10 @@ test('a request to a delegate is repeated if the cluster loses it', async () => 
   await expectAllEntered(books);
 });
 
-test('two programs that share a handler get all their events after 10 minutes side by side', async () => {
+test('two programs that share a handler get all their events', async () => {
   const books = new Books(cluster);
   const sales = await books.start(['placed', 'paid']);
   await books.start(['placed', 'refunded']);
-  await cluster.skip('10m');
   await cluster.advance('10s');
   sales.crash();
   await books.publish('paid', ORDERS);

@@ -13,6 +13,7 @@ import { changingVoters, fleets } from './fleets.ts';
 import { flows } from './flows.ts';
 import { gossip } from './gossip.ts';
 import { heap } from './heap.ts';
+import { inputs } from './inputs.ts';
 import { kit } from './kit.ts';
 import { lostWrites } from './lost-writes.ts';
 import { machine } from './machine.ts';
@@ -20,6 +21,7 @@ import { members } from './members.ts';
 import { membership } from './membership.ts';
 import { nested } from './nested.ts';
 import { pairs } from './pairs.ts';
+import { payments } from './payments.ts';
 import { reads } from './reads.ts';
 import { renewals } from './renewals.ts';
 import { replica } from './replica.ts';
@@ -61,5 +63,7 @@ export const DEFECTS: readonly Defect[] = [
   ...lostWrites,
   ...clocks,
   ...events,
+  ...inputs,
+  ...payments,
   ...cells,
 ];

@@ -201,8 +201,8 @@ export const transactions = inArea('transactions', [
     name: 'transact-leaves-a-step-in-doubt',
     file: 'src/kit/flow/run/attempts/attempt-verdict.ts',
     about: 'A transaction that throws shows that its step has had no effect.',
-    find: ' || facts.rulesOutEffect',
-    replace: '',
+    find: 'rollback !== null && rollback.error === error',
+    replace: 'false',
   },
   {
     name: 'add-commits-without-its-bound',

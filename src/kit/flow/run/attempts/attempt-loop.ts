@@ -2,33 +2,32 @@
  * AttemptLoop calls the function of a step or undo until it has an outcome, with a back-off between
  * the attempts.
  *
- * A failed attempt may still take effect. Suppose that the request of the step `charge` times out,
- * and the bank executes it a minute later. If the run has sent its refund meanwhile, the refund
- * finds nothing to reverse, and the customer stays charged.
- *
- * So each outcome also says whether it is "settled": no attempt of the step can take effect later.
- * attempt-evidence.ts gathers the facts for that, and attempt-verdict.ts decides. Before the undo
- * of an unsettled step, undo.ts repeats the step with the same idempotency key until it is settled
- * (`untilSettled`). A strict service does so before the flow gets the error (step-guard.ts).
+ * An attempt succeeds, is refused, or has an unknown outcome (attempt-verdict.ts). A step without a
+ * guard ends with its error when its attempts are used up. A guarded step does not end while its
+ * outcome is unknown: it is repeated as long as step-guard.ts permits, and then waits for an
+ * operator.
  */
 import { Backoff } from '../../../../base/backoff.ts';
-import type { Shard } from '../../../../client/index.ts';
+import { pause, within } from '../../../../base/environment.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { AttemptCalls, statusOf, type StepCalls } from '../../../calls/attempt-calls.ts';
 import { runInContext, type Trace } from '../../../calls/call-context.ts';
-import { isDeclined, NonRetryableError } from '../../../calls/non-retryable-error.ts';
+import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
 import { isRefusal } from '../../../calls/refusals.ts';
 import { inSpan } from '../../../calls/spans.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 import { retryAfterMs } from '../../../http/http-exchange.ts';
-import { INCONCLUSIVE_RETRY } from '../../doubts.ts';
+import { resultName, storedValue } from '../../records.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
 import { CancelledError } from '../../repair/cancelled-error.ts';
-import type { DeclaredStep, FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
-import { keyLifetimeMs, startOfStep, type StepGuard } from '../steps/step-guard.ts';
-import { AttemptEvidence } from './attempt-evidence.ts';
+import { shortProblem } from '../../stop/run-stop.ts';
+import { restoredError, storedMessage } from '../../stored-error.ts';
+import { isForeignEntity } from '../calls/call-results.ts';
+import { isOwned } from '../is-owned.ts';
+import type { DeclaredStep, OwnedRun, RunOwner } from '../run-types.ts';
 import { withTimeout } from './attempt-timeout.ts';
-import type { AttemptOptions, AttemptResult, FailedAttempt } from './attempt-types.ts';
-import { kindOfError, verdictOn, type AttemptVerdict } from './attempt-verdict.ts';
+import type { AttemptOptions, FailedAttempt, StepOutcome } from './attempt-types.ts';
+import { verdictOn, type Verdict } from './attempt-verdict.ts';
 import { ObservedAttempt } from './observed-attempt.ts';
 import type { StepFailures } from './step-failures.ts';
 
@@ -43,45 +42,36 @@ const WAIT = { baseMs: 200, maxMs: 2000 };
 const OVERRUN_LOOK_MS = 1000;
 /** Pause of a step that waits for an operator. A repair ends it at once. */
 const OPERATOR_MS = 3_600_000;
+/** Longest wait for the requests that an attempt has not awaited: the default limit of a call. */
+const REQUESTS_MS = 10_000;
 /** Number of failures after which each back-off has reached its limit. */
 const MAX_DOUBLINGS = 30;
-
 /**
- * Number of refusals after which a step is refused, although an earlier request may be in progress.
- */
-const MAX_REFUSALS = 10;
-/**
- * Number of successes after which a step counts as settled, although it has caught the error of a
- * request that may be in progress. The receiver may be gone for good.
+ * Number of successes after which a repetition ends, although it has caught the error of a request
+ * that may be in progress. The receiver may be gone permanently.
  */
 const MAX_SUCCESSES = 10;
 
 export interface LoopParts {
   readonly owner: Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'overruns'>;
-  readonly run: Pick<OwnedRun, 'flow' | 'id' | 'journal'> &
-    Pick<FailedRun, 'reportDoubt'> & {
-      /** The function of the flow has read `run.signal`, and may have given it to the step. */
-      readonly isSignalUsed: boolean;
-    };
+  readonly run: Pick<OwnedRun, 'flow' | 'id' | 'journal'> & {
+    /** The function of the flow has read `run.signal`, and may have given it to the step. */
+    readonly isSignalUsed: boolean;
+    save(): Promise<boolean>;
+  };
   readonly control: AttemptControl;
   readonly failures: StepFailures;
   readonly key: string;
   readonly onFailure: (failure: FailedAttempt) => void;
 }
 
-/** A failure before its verdict. `isLast`: the attempts, the refusals or the time are used up. */
-type CountedFailure = Required<FailedAttempt> & { readonly isRefused: boolean };
-
 export class AttemptLoop {
   readonly #parts: LoopParts;
   readonly #work: DeclaredStep['work'];
   readonly #options: AttemptOptions;
-  /** The guard, if a failure may end the attempts only once it is settled. */
-  readonly #outcomeGuard: StepGuard | undefined;
-  readonly #evidence: AttemptEvidence;
+  readonly #calls: StepCalls;
   readonly #backoff: Backoff;
   readonly #wait: Backoff;
-  readonly #beganAt: number;
   /**
    * Read once, because each read of `shard.signal` checks the lease. After a step that has blocked
    * the event loop, that would abort the signal, and the step would seem to have been cut short.
@@ -89,99 +79,108 @@ export class AttemptLoop {
   readonly #signal: AbortSignal;
   /** Numbers since the run was loaded. */
   #attempts = 0;
-  #refusals = 0;
   #successes = 0;
-  #lastError: unknown;
-  #timeoutError: unknown = null;
+  #lastFailure: { readonly error: unknown } | null = null;
+  /** Unlike the evidence of the guard, this also counts the attempts of a step without a guard. */
+  #mayHaveTakenEffect: boolean;
 
   constructor(parts: LoopParts, work: DeclaredStep['work'], options: AttemptOptions) {
     const { environment } = parts.owner.context;
-    const { maxPauseMs = BACKOFF.maxMs } = options.limits ?? {};
+    const { guard, limits: { maxPauseMs = BACKOFF.maxMs } = {} } = options;
     this.#parts = parts;
     this.#work = work;
     this.#options = options;
-    this.#outcomeGuard = options.guard?.ofOutcome;
-    this.#evidence = new AttemptEvidence(options);
-    this.#evidence.requests.onInconclusiveRetry = () =>
-      parts.run.reportDoubt(
-        'unknown_outcome',
-        `the step ${decodeURIComponent(parts.control.name)}`,
-        INCONCLUSIVE_RETRY,
-      );
+    this.#calls = { running: new Set(), isAtMostOnce: guard?.rules.attempts === 1 && guard.rules.effect !== 'none' };
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
-    this.#beganAt = environment.wallNow();
     this.#signal = parts.owner.shard.signal;
+    this.#mayHaveTakenEffect = guard?.evidence.hasLostResponse === true;
   }
 
   /** Resolves with null if the owner has to stop before the outcome. */
-  async run(): Promise<AttemptResult | null> {
+  async run(): Promise<StepOutcome | null> {
     const { control, failures, owner } = this.#parts;
-    const { context, shard, stopping } = owner;
+    const { shard, stopping } = owner;
+    const { guard, purpose } = this.#options;
     const { attempts: earlier, leftMs } = failures.earlierPause;
-    const evidence = this.#evidence;
     for (let i = 0; i < Math.min(earlier, MAX_DOUBLINGS); i++) this.#backoff.next();
     if (leftMs > 0) await this.#pause(leftMs);
     for (let isDue = this.#options.beginsAfterStop; (isDue || !stopping.aborted) && isOwned(shard); isDue = false) {
       if (control.isEnded) {
-        evidence.waited(await evidence.requests.ended(context.environment));
+        await this.#requestsEnded();
         return this.#endByRepair();
       }
       const obstacle = this.#obstacle();
       if (obstacle === 'left') return null;
+      // A crash must not leave the request of a retry, which would permit a further attempt.
+      if (obstacle === 'permission' && !(await this.#parts.run.save())) return null;
       if (obstacle === 'operator') await this.#waitForOperator();
       else if (obstacle === 'overrun') await this.#waitForOverrun();
-      else if (obstacle === 'slot' && !(await control.waitForSlot(stopping))) return null;
+      else if (obstacle === 'slot' && !(await control.waitForSlot(stopping))) break;
       if (obstacle !== null) continue;
 
-      const wasCertain = evidence.isCertain;
-      const isLate = this.#isLateRepetition();
+      const attempt = new AttemptCalls(this.#calls, this.#mayHaveTakenEffect);
       /** The outcome, or the pause before the next attempt. */
-      let next: AttemptResult | number;
-      control.attemptBegins();
+      let next: StepOutcome | number;
+      control.attemptBegins(attempt);
+      guard?.attemptBegins();
       try {
-        const result = await this.#call();
-        evidence.throwReusedKey();
+        const result = await this.#call(attempt);
         // The function may have caught the error of a request, or not have waited for its end.
-        if (this.#options.untilSettled === true) await evidence.requests.ended(context.environment);
-        next = this.#afterSuccess(result);
+        if (purpose === 'repetition') await this.#requestsEnded();
+        next = this.#afterSuccess(result, attempt);
       } catch (error) {
         if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
           // The database knows a newer owner, or has lost the fence of this one.
           shard.release();
           return null;
         }
-        if (this.#hasReusedKey()) continue;
-        const failure = this.#count(error);
-        if (this.#needsEndOfRequests(failure)) evidence.waited(await evidence.requests.ended(context.environment));
-        next = this.#afterFailure(failure, wasCertain);
-      } finally {
-        if (isLate) this.#reportOldKey();
+        // The outcome of a parallel request decides whether this error is a refusal.
+        if (this.#calls.running.size > 0) await this.#requestsEnded();
+        next = this.#afterFailure(error, attempt);
       }
       if (typeof next !== 'number') return next;
-      await this.#backOff(next);
+      // An eviction during that pause would come before the stop is stored.
+      if (guard?.isBlocked !== true) await this.#backOff(next);
     }
+    // First, because it replaces the entry.
+    failures.storeTime();
+    // The next owner must not repeat an attempt that has failed while this one was stopping.
+    if (guard?.isBlocked === true && this.#lastFailure !== null && !control.hasLeft) this.#showObstacle();
+    if (this.#isIdle) this.#options.onPause?.();
     return null;
+  }
+
+  /** No function or request of an attempt is under way. */
+  get #isIdle(): boolean {
+    return this.#calls.running.size === 0 && !this.#parts.owner.overruns.has(this.#parts.key);
   }
 
   // Before an attempt
 
   /** Returns what the next attempt has to wait for. Takes the run's slot if there is nothing. */
-  #obstacle(): 'left' | 'operator' | 'overrun' | 'slot' | null {
+  #obstacle(): 'left' | 'permission' | 'operator' | 'overrun' | 'slot' | null {
     const { control, key, owner } = this.#parts;
-    const { guard, untilSettled } = this.#options;
-    const mayHaveEffect = guard !== undefined && (guard.isInDoubt || this.#evidence.mayHaveEffect);
-    if (mayHaveEffect && guard.isExpired && !(control.isRetried && guard.isNamed))
-      return control.hasLeft ? 'left' : 'operator';
+    const { guard, purpose } = this.#options;
+    if (control.takePermission() && guard?.isBlocked === true) {
+      guard.permit();
+      return 'permission';
+    }
+    if (guard?.isBlocked === true) return control.hasLeft ? 'left' : 'operator';
     // A function that has timed out could take effect after this repetition, and after the undo.
-    if (untilSettled === true && owner.overruns.has(key) && !control.hasLeft) return 'overrun';
+    if (purpose === 'repetition' && guard !== undefined && owner.overruns.has(key) && !control.hasLeft)
+      return 'overrun';
     return control.tryTakeSlot() ? null : 'slot';
   }
 
   #waitForOperator(): Promise<void> {
-    this.#parts.control.isRetried = false;
-    this.#options.guard!.markStuck();
+    this.#showObstacle();
     return this.#pause(OPERATOR_MS);
+  }
+
+  #showObstacle(): void {
+    this.#options.guard!.beginDoubt();
+    this.#parts.failures.showDoubt();
   }
 
   #waitForOverrun(): Promise<void> {
@@ -191,36 +190,36 @@ export class AttemptLoop {
   }
 
   /** The run may be evicted during this pause. `store` then puts the pause into the journal. */
-  #pause(ms: number, store: (leftMs: number) => void = () => undefined): Promise<void> {
+  #pause(ms: number, store?: (leftMs: number) => void): Promise<void> {
     const { control, owner } = this.#parts;
     const { environment } = owner.context;
     const endsAt = environment.now() + ms;
-    control.backOff = { endsAt, store: () => store(Math.max(0, endsAt - environment.now())) };
+    const onEviction = (): void => {
+      store?.(Math.max(0, endsAt - environment.now()));
+      if (this.#isIdle) this.#options.onPause?.();
+    };
+    control.backOff = { endsAt, store: onEviction };
     return control.pause(ms, owner.stopping);
   }
 
-  /** Whether the provider may have forgotten the key of an attempt that may have had an effect. */
-  #isLateRepetition(): boolean {
-    const { control, owner, run } = this.#parts;
-    const { fields, purpose, limits, guard } = this.#options;
-    // The database remembers a transaction, and the journal does not store when an undo began.
-    if (!this.#evidence.mayHaveEffect || fields.type !== 'step' || purpose === 'undo') return false;
-    const ageMs = owner.context.environment.wallNow() - startOfStep(run.journal, control.name, this.#beganAt);
-    // An expired guard allows only the attempt of an operator, who was told to ask the provider.
-    return ageMs >= keyLifetimeMs(limits?.retryForMs) && guard?.isExpired !== true;
-  }
-
-  #reportOldKey(): void {
-    const { control, run } = this.#parts;
-    if (this.#evidence.isKeyUsed) run.reportDoubt('old_key', `the step ${decodeURIComponent(control.name)}`);
+  /** Resolves when no request is under way, or after `REQUESTS_MS`: a loop may never end. */
+  async #requestsEnded(): Promise<void> {
+    const { environment } = this.#parts.owner.context;
+    const { running } = this.#calls;
+    const endsAt = environment.now() + REQUESTS_MS;
+    while (running.size > 0 && environment.now() < endsAt) {
+      await within(environment, endsAt - environment.now(), Promise.allSettled(running));
+      // Another request may follow.
+      await pause(environment, 0, new AbortController().signal);
+    }
   }
 
   // The attempt
 
-  #call(): Promise<unknown> {
+  #call(attempt: AttemptCalls): Promise<unknown> {
     const { control, failures, key, owner, run } = this.#parts;
     const { tracer } = owner.context;
-    if (tracer === undefined) return this.#callInTime(run.journal.record);
+    if (tracer === undefined) return this.#callInTime(attempt, run.journal.record);
     const attributes = {
       'kvorum.flow': run.flow.name,
       'kvorum.run.id': run.id,
@@ -228,157 +227,148 @@ export class AttemptLoop {
       'kvorum.attempt': failures.earlierPause.attempts + this.#attempts + 1,
     };
     const span = { tracer, name: `${control.purpose} ${decodeURIComponent(control.name)}`, attributes };
-    return inSpan(span, run.journal.record, (trace) => this.#callInTime(trace));
+    return inSpan(span, run.journal.record, (trace) => this.#callInTime(attempt, trace));
   }
 
-  #callInTime(trace: Trace): Promise<unknown> {
+  #callInTime(attempt: AttemptCalls, trace: Trace): Promise<unknown> {
     const { control, key, owner } = this.#parts;
     const signal = this.#signal;
     const ms = this.#options.limits?.timeoutMs;
-    if (ms === undefined) return this.#callWork(signal, control, trace);
+    if (ms === undefined) return this.#callWork(attempt, signal, control, trace);
     const onTimeout = (error: Error, overrun: Promise<unknown>): void => {
-      this.#evidence.loseCertainty();
-      this.#timeoutError = error;
       owner.overruns.add(key, overrun);
       this.#options.onTimeout?.(key, error);
     };
     return withTimeout({ environment: owner.context.environment, ms, step: control, onTimeout }, (scope) =>
-      this.#callWork(AbortSignal.any([signal, scope.timeoutSignal]), scope, trace),
+      this.#callWork(attempt, AbortSignal.any([signal, scope.timeoutSignal]), scope, trace),
     );
   }
 
-  #callWork(signal: AbortSignal, scope: StepScope, { trace, traceState }: Trace): Promise<unknown> {
+  #callWork(attempt: AttemptCalls, signal: AbortSignal, scope: StepScope, trace: Trace): Promise<unknown> {
     const { control, key } = this.#parts;
-    const { requests, reads } = this.#evidence;
     const work = this.#work;
-    return requests.run(scope, () =>
-      runInContext({ idempotencyKey: key, trace, traceState, signal }, async () =>
-        work(new ObservedAttempt({ key, signal }, reads, control)),
+    return attempt.run(scope, () =>
+      runInContext({ idempotencyKey: key, trace: trace.trace, traceState: trace.traceState, signal }, async () =>
+        work(new ObservedAttempt({ key, signal }, attempt, control)),
       ),
     );
   }
 
   // After an attempt
 
-  #afterSuccess(result: unknown): AttemptResult | number {
-    this.#outcomeGuard?.countAttempt(this.#evidence.isKeyUsed);
-    const isLast = ++this.#successes >= MAX_SUCCESSES;
-    const verdict = verdictOn(this.#evidence.ofSuccess(this.#options.untilSettled === true, isLast));
-    return verdict.next === 'end' ? this.#resultOf('result', result, verdict) : this.#backoff.next();
+  #afterSuccess(result: unknown, attempt: AttemptCalls): StepOutcome | number {
+    const { control, run } = this.#parts;
+    const { guard, purpose } = this.#options;
+    if (attempt.mistake !== null) return this.#afterFailure(attempt.mistake, attempt);
+    const { hasUsedKey } = attempt;
+    const isKnown = !attempt.hasOpenWrite && this.#isIdle;
+    if (!isKnown && purpose === 'repetition' && guard !== undefined && ++this.#successes < MAX_SUCCESSES) {
+      guard.attemptFailed({ verdict: 'lost', hasUsedKey, isUnavailable: false });
+      return this.#backoff.next();
+    }
+    const facts = { isKnown, hasUsedKey, isAborted: this.#isAborted(attempt) };
+    try {
+      const reserve = guard && ((bytes: number): void => run.journal.reserve(control.name, bytes));
+      // Copies the result at once, since the user may still change it. Nothing reads that of an
+      // undo.
+      const value = purpose === 'undo' ? {} : storedValue(resultName(control.name), result, reserve);
+      return { value, ...facts };
+    } catch (error) {
+      // The flow would take this error for a failure of a step that has taken effect.
+      const isMistake = purpose === 'step' && (control.isTransaction || guard?.guards(hasUsedKey) === true);
+      if (!isMistake) return { error, ...facts, unstored: { result } };
+      attempt.mistake = error as Error;
+      return this.#afterFailure(error, attempt);
+    }
   }
 
-  /** Counts a second transaction with the key of the step. The guard then stops the step. */
-  #hasReusedKey(): boolean {
-    const error = this.#evidence.takeReusedKey();
-    this.#options.guard?.noteFailure(error !== null);
-    if (error === null) return false;
-    this.#lastError = error;
-    this.#parts.onFailure({ error, attempts: ++this.#attempts, isAttempt: true, isLast: false });
-    return true;
+  #afterFailure(thrown: unknown, attempt: AttemptCalls): StepOutcome | number {
+    const { control, owner, run, onFailure } = this.#parts;
+    const { guard, purpose } = this.#options;
+    const mistake = attempt.mistake ?? (isForeignEntity(thrown) ? thrown : null);
+    const error = mistake ?? thrown;
+    const { hasUsedKey } = attempt;
+    const isUnavailable = owner.context.database?.isUnavailable(error) === true || isRefusal(error);
+    const verdict = mistake === null ? this.#verdictOn(error, attempt) : 'lost';
+    const isRefused = purpose !== 'undo' && mistake === null && this.#isRefused(error, verdict, hasUsedKey);
+    this.#lastFailure = { error };
+    this.#mayHaveTakenEffect = verdict === 'lost' || (this.#mayHaveTakenEffect && verdict !== 'rolled back');
+    if (!isRefused) guard?.attemptFailed({ verdict, hasUsedKey, isUnavailable });
+    if (mistake !== null) guard?.foundMistake(shortProblem(storedMessage(mistake)));
+    if (purpose === 'repetition' && CancelledError.is(error) && run.journal.record.failure !== undefined)
+      guard?.cutShort();
+
+    const { isSpent, ...failure } = this.#count(error, !isUnavailable);
+    const isOpen = guard !== undefined && (guard.isUnknown || guard.isBlocked);
+    const isResolved = purpose === 'repetition' && guard !== undefined;
+    const isLast = isRefused || control.isEnded || (!isOpen && (isSpent || isResolved));
+    if (isSpent && !isLast) guard!.beginDoubt();
+    onFailure({ ...failure, isLast });
+    if (!isLast) return guard?.isBlocked === true ? 0 : failure.pauseMs;
+    const isKnown = isRefused || this.#isFailureKnown;
+    return { error, isKnown, isExhausted: isSpent && !isRefused, isAborted: this.#isAborted(attempt) };
+  }
+
+  #verdictOn(error: unknown, attempt: AttemptCalls): Verdict {
+    // The next owner may have sent the same key meanwhile, which makes this request the duplicate.
+    if (!isOwned(this.#parts.owner.shard)) this.#mayHaveTakenEffect = true;
+    const isDeclared = this.#options.guard?.rules.effect === 'declared';
+    // A request or a function that is still under way may take effect after any refusal.
+    return this.#isIdle ? verdictOn(error, attempt, this.#mayHaveTakenEffect, isDeclared) : 'lost';
+  }
+
+  #isRefused(error: unknown, verdict: Verdict, hasUsedKey: boolean): boolean {
+    const { guard } = this.#options;
+    const isGuarded = guard?.guards(hasUsedKey) === true;
+    if (isGuarded && verdict === 'refused') return true;
+    const isHarmless = verdict === 'rolled back' || (verdict === 'waited' && guard?.isUnknown !== true);
+    if (isGuarded && !isHarmless) return false;
+    // Some receivers answer 409 while an earlier request with the same key is in progress.
+    return NonRetryableError.is(error) && !(this.#mayHaveTakenEffect && statusOf(error) === 409);
+  }
+
+  get #isFailureKnown(): boolean {
+    const { guard } = this.#options;
+    return guard?.isUnknown !== true && (guard?.rules.effect === 'declared' || !this.#mayHaveTakenEffect);
   }
 
   /** Counts a failure against the limits of the step, and chooses the pause after it. */
-  #count(error: unknown): CountedFailure {
-    const { failures, owner } = this.#parts;
-    const { guard, limits, untilSuccess = false } = this.#options;
-    const { retryForMs = Infinity } = limits ?? {};
-    const [doubt, evidence] = [this.#outcomeGuard, this.#evidence];
-    // `isRefusal`: a breaker or limit on this side has not sent the call. That is no final refusal.
-    const isDatabaseAway = owner.context.database?.isUnavailable(error) === true;
-    const { isRefused, isAttempt, mayHavePaid } = kindOfError({
-      isNonRetryable: NonRetryableError.is(error),
-      isDeclined: isDeclined(error),
-      isUnavailable: isDatabaseAway || isRefusal(error),
-      isOutage: isDatabaseAway || KvorumError.is(error, 'ERR_BREAKER_OPEN'),
-      untilSuccess,
-      isWatched: doubt !== undefined,
-      countsOutages: doubt?.countsOutages === true && !evidence.isKeyUsed,
-    });
-    this.#lastError = error;
-    // At the end of `retryFor`, a certain step would fail, but an uncertain one is repeated.
-    evidence.failed(error, guard !== undefined && retryForMs === Infinity);
-    if (mayHavePaid) evidence.loseCertainty();
-    if (isRefused) this.#refusals++;
+  #count(error: unknown, isAttempt: boolean): Omit<Required<FailedAttempt>, 'isLast'> & { readonly isSpent: boolean } {
+    const { control, failures, owner } = this.#parts;
+    const { retryForMs = Infinity } = this.#options.limits ?? {};
     if (isAttempt) this.#attempts++;
-    if (isAttempt) doubt?.countAttempt(evidence.isKeyUsed);
     const askedMs = retryAfterMs(error, owner.context.environment.wallNow());
-    const leftMs = retryForMs - failures.triedMs;
+    // A pause of a tiny fraction of a millisecond would not move the clock.
+    const leftMs = Math.ceil(retryForMs - failures.triedMs);
     const backoffMs = (isAttempt ? this.#backoff : this.#wait).next();
     const pauseMs = askedMs + Math.min(backoffMs, leftMs > 0 ? Math.max(0, leftMs - askedMs) : Infinity);
     const countedAttempts = failures.earlierPause.attempts + this.#attempts;
-    const isLast = (isAttempt && this.#isSpent(countedAttempts)) || leftMs <= 0 || this.#endsBefore(pauseMs);
-    const attempts = this.#attempts;
-    return { error, attempts, countedAttempts, isAttempt, isLast, isRefused, retryAfterMs: askedMs, pauseMs };
+    const allowed = Math.max(1, this.#options.attempts - failures.keptCount);
+    // Only the database knows whether it has committed a transaction, so its outage ends none.
+    const isSpent = isAttempt ? countedAttempts >= allowed || leftMs <= 0 : leftMs <= 0 && !control.isTransaction;
+    return { error, attempts: this.#attempts, countedAttempts, isAttempt, isSpent, retryAfterMs: askedMs, pauseMs };
   }
 
-  #isSpent(attempts: number): boolean {
-    const allowed = Math.max(1, this.#options.attempts - this.#parts.failures.keptCount);
-    // The attempts of a step without a key include those of earlier owners.
-    return attempts >= allowed || (this.#outcomeGuard?.isKeyless === true && this.#outcomeGuard.isExpired);
+  #endByRepair(): StepOutcome {
+    const stored = this.#options.progress?.error;
+    const error = stored === undefined ? new Error('a repair has ended the attempts') : restoredError(stored);
+    return { error, ...this.#lastFailure, isKnown: this.#isFailureKnown };
   }
 
-  #endsBefore(pauseMs: number): boolean {
-    const { guard } = this.#options;
-    // An attempt at the end of a long `retryFor` would need an operator.
-    return this.#refusals >= MAX_REFUSALS || (guard?.kind === 'key' && guard.endsWithin(pauseMs));
-  }
-
-  /** The requests that a timeout has aborted end within some turns of the event queue. */
-  #needsEndOfRequests({ error, isRefused, isLast }: CountedFailure): boolean {
-    return isRefused || isLast || error === this.#timeoutError;
-  }
-
-  #afterFailure({ isRefused, ...failure }: CountedFailure, wasCertain: boolean): AttemptResult | number {
-    const { control, key, owner, onFailure } = this.#parts;
-    const { error, isLast } = failure;
-    const verdict = verdictOn({
-      ...this.#evidence.ofFailure(error, wasCertain),
-      end: 'failure',
-      untilSettled: this.#options.untilSettled === true,
-      isLast,
-      isRefused,
-      hasOverrun: owner.overruns.has(key),
-      isWatched: this.#outcomeGuard !== undefined,
-      repair: control.isEnded ? (CancelledError.is(error) ? 'cut short' : 'ended') : 'none',
-    });
-    if (verdict.next === 'doubt') this.#outcomeGuard!.beginDoubt();
-    onFailure({ ...failure, isLast: verdict.next === 'end' });
-    return verdict.next === 'end' ? this.#resultOf('error', error, verdict) : failure.pauseMs;
-  }
-
-  #endByRepair(): AttemptResult {
-    const error = this.#lastError ?? new Error('a repair has ended the attempts');
-    return this.#resultOf('error', error, verdictOn({ ...this.#evidence.ofFailure(error, false), end: 'repair' }));
-  }
-
-  #resultOf(end: 'result' | 'error', value: unknown, { isSettled, mayHaveEffect }: AttemptVerdict): AttemptResult {
-    const { run } = this.#parts;
-    const { reads, requests } = this.#evidence;
-    const isAborted = this.#signal.aborted && (reads.isSignalRead || run.isSignalUsed || requests.hasUnanswered);
-    return end === 'result'
-      ? { result: value, isSettled, isAborted, mayHaveEffect }
-      : { error: value, isSettled, isAborted, mayHaveEffect };
+  #isAborted({ isSignalRead, wasAborted }: AttemptCalls): boolean {
+    if (!this.#signal.aborted) return false;
+    return isSignalRead || wasAborted || this.#parts.run.isSignalUsed || this.#calls.running.size > 0;
   }
 
   /**
    * A run may be evicted during this pause only if the journal can store all that the loop knows.
-   * It has no fields for refusals and successes, and cannot wait for an unanswered request.
+   * It has no field for successes, and cannot wait for an unanswered request.
    */
   #backOff(pauseMs: number): Promise<void> {
     const { control, failures, owner } = this.#parts;
-    const isStorable = this.#options.storeFailure !== null && this.#refusals === 0 && this.#successes === 0;
-    if (!isStorable || this.#evidence.requests.hasUnanswered) return control.pause(pauseMs, owner.stopping);
+    const isStorable = this.#options.storeFailure !== null && this.#successes === 0;
+    if (!isStorable || this.#calls.running.size > 0) return control.pause(pauseMs, owner.stopping);
     const attempts = failures.earlierPause.attempts + this.#attempts;
     return this.#pause(pauseMs, (leftMs) => failures.storeBackOff(attempts, leftMs));
-  }
-}
-
-/** Reads the clock itself: after a pause of the process, the signal of the shard comes too late. */
-function isOwned(shard: Shard): boolean {
-  try {
-    shard.guard();
-    return true;
-  } catch {
-    return false;
   }
 }

@@ -1,31 +1,31 @@
 /** Options and outcomes of the attempts of a step or undo. */
 import type { StepWrite } from '../../../calls/step-scope.ts';
-import type { JournalEntry, KeyUse, StoredValue } from '../../records.ts';
+import type { StepEntry } from '../../journal-entry.ts';
+import type { StoredValue } from '../../records.ts';
 import type { StoredError } from '../../stored-error.ts';
 import type { StepGuard } from '../steps/step-guard.ts';
 import type { KeyFields } from '../steps/step-key.ts';
 
 export interface AttemptOptions {
-  /** `repetition`: of a step with an unknown outcome, before its undo. */
+  /**
+   * `repetition`: of a step of a failed run, or of a lost write. Its success counts only if no
+   * request may take effect later. No error ends an `undo`.
+   */
   readonly purpose: 'step' | 'repetition' | 'undo';
   readonly fields: KeyFields;
-  /** Largest number of attempts. */
+  /** Largest number of attempts, unless the guard finds the outcome unknown. */
   readonly attempts: number;
   readonly limits?: AttemptLimits | undefined;
   readonly guard?: StepGuard | undefined;
-  /** True repeats the function after a NonRetryableError, too. */
-  readonly untilSuccess?: boolean;
-  /** True repeats the function, also after a success, if a request may take effect later. */
-  readonly untilSettled?: boolean;
   /** Makes the first attempt even if the owner is stopping. */
   readonly beginsAfterStop?: boolean;
   /** The step is part of the attempt of another step. */
   readonly isInner?: boolean;
-  /** Earlier attempts may have sent requests, for example at an earlier owner. Default true. */
-  readonly isRepetition?: boolean;
   readonly progress?: RetryProgress | undefined;
   /** Puts a failure into the journal. Null if the journal has no entry for it. */
   readonly storeFailure: ((failure: StepFailure) => void) | null;
+  /** The run leaves this owner or its memory while no attempt is under way. */
+  readonly onPause?: () => void;
   readonly onFailure?: (failure: FailedAttempt) => void;
   /** Gets the idempotency key of an attempt that has timed out. */
   readonly onTimeout?: (key: string, error: Error) => void;
@@ -71,27 +71,20 @@ export interface StepFailure {
 }
 
 /** Progress of the retries that a later load of the run continues. */
-export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff' | 'isInDoubt'> & KeyUse;
+export type RetryProgress = Pick<StepEntry, 'triedMs' | 'backOff' | 'error'>;
 
-/**
- * `isSettled`: no attempt takes effect later. `isAborted`: the loss of the shard may have cut the
- * work short.
- */
-export type AttemptResult = ({ readonly result: unknown } | { readonly error: unknown }) & {
-  readonly isSettled: boolean;
-  readonly isAborted: boolean;
-  /** The function has used its idempotency key, and no refusal rules out an effect. */
-  readonly mayHaveEffect?: boolean;
-};
-
-/** Like `AttemptResult`, with the result as the journal stores it. */
 export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: unknown }) & {
-  readonly isSettled: boolean;
-  readonly mayHaveEffect?: boolean | undefined;
+  /** False: an attempt may have taken effect, or may do so later, and the outcome does not say. */
+  readonly isKnown: boolean;
+  /** The attempts are used up, and the step was not refused. */
+  readonly isExhausted?: boolean;
+  readonly hasUsedKey?: boolean;
+  /** The loss of the shard may have cut the work short. */
+  readonly isAborted?: boolean;
   /** The step has succeeded, and `error` says why its result cannot be stored. */
   readonly unstored?: { readonly result: unknown };
   /** Absent if the attempts have written nothing with `service.transact`. */
   readonly write?: StepWrite;
-  /** Called when the journal has the outcome, before its next commit. */
-  readonly onRecorded?: () => void;
+  /** Present if an operator has decided the outcome. Called when the journal has it. */
+  readonly onSettled?: () => void;
 };

@@ -4,6 +4,7 @@
  * the journal has no outcome, it uses the kept one: a repetition would block the event loop again.
  */
 import type { KitEnvironment } from '../../../types.ts';
+import type { Evidence } from '../../journal-entry.ts';
 import type { StepOutcome } from './attempt-types.ts';
 
 export interface KeptAttempt {
@@ -11,6 +12,7 @@ export interface KeptAttempt {
   readonly outcome: StepOutcome | null;
   /** Number of failed attempts. */
   readonly failures: number;
+  readonly evidence?: Evidence | undefined;
 }
 
 /** Other instances may get the run first, and pause for minutes: see lost-owners.ts. */

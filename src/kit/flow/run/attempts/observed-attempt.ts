@@ -1,12 +1,9 @@
 /** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
+import type { AttemptCalls } from '../../../calls/attempt-calls.ts';
 import type { StepAttempt, StepContext } from '../../types.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 
-/** Fields that were read. */
-export interface AttemptReads {
-  isKeyRead: boolean;
-  isSignalRead: boolean;
-}
+type AttemptReads = Pick<AttemptCalls, 'isKeyRead' | 'isSignalRead'>;
 
 export class ObservedAttempt implements StepContext {
   /**

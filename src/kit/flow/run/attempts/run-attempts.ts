@@ -1,13 +1,11 @@
 /** RunAttempts calls the steps and undos of one run, each until it has an outcome. */
 import { KvorumError } from '../../../../errors.ts';
-import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
-import { resultName, storedValue } from '../../records.ts';
 import type { Activity, AttemptControl } from '../../repair/attempt-control.ts';
 import type { RunRepairs } from '../../repair/run-repairs.ts';
 import type { DeclaredStep, FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
 import { stepKey } from '../steps/step-key.ts';
 import { AttemptLoop } from './attempt-loop.ts';
-import type { AttemptOptions, AttemptResult, FailedAttempt, StepOutcome } from './attempt-types.ts';
+import type { AttemptOptions, FailedAttempt, StepOutcome } from './attempt-types.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
 import type { Stall } from './stall-watch.ts';
 import { StepFailures } from './step-failures.ts';
@@ -16,9 +14,7 @@ import { StepFailures } from './step-failures.ts';
 const HANG_MS = 60_000;
 
 interface AttemptedRun
-  extends
-    Pick<OwnedRun, 'flow' | 'id' | 'journal' | 'resident' | 'hasLeft'>,
-    Pick<FailedRun, 'save' | 'report' | 'reportDoubt'> {
+  extends Pick<OwnedRun, 'flow' | 'id' | 'journal' | 'resident' | 'hasLeft'>, Pick<FailedRun, 'save' | 'report'> {
   readonly repairs: RunRepairs;
   /** An earlier owner may have begun the same step or undo. */
   readonly isTakenOver: boolean;
@@ -83,7 +79,7 @@ export class RunAttempts {
       control.isHanging = true;
       if (flow.concurrency === undefined) control.yieldSlot();
       const hangsSince = Math.floor(this.#owner.context.environment.wallNow() - ms);
-      const entry = journal.entries.get(control.name) ?? { ...control.fields, at: hangsSince };
+      const entry = journal.effect(control.name) ?? { ...control.fields, at: hangsSince };
       journal.set(control.name, { ...entry, hangsSince });
       void this.#run.save();
     }
@@ -109,8 +105,9 @@ export class RunAttempts {
     const { name, purpose } = control;
     const key = stepKey(owner.context.service, run, name, options.fields, purpose === 'undo');
     const id = `${run.journal.createRevision} ${purpose} ${key}`;
-    const { outcome: kept = null, failures: keptCount = 0 } = owner.kept.get(id) ?? {};
-    if (kept !== null && (options.guard?.ofOutcome === undefined || kept.isSettled || 'value' in kept)) {
+    const { outcome: kept = null, failures: keptCount = 0, evidence } = owner.kept.get(id) ?? {};
+    if (evidence !== undefined) options.guard?.adopt(evidence);
+    if (kept !== null) {
       this.#useKept(control, kept);
       return control.settle === null ? kept : await run.repairs.settled(control, kept, key);
     }
@@ -130,15 +127,16 @@ export class RunAttempts {
     };
     const stallOf = owner.stalls.begin();
     const attempts = new AttemptLoop({ owner, run, control, failures, key, onFailure }, work, options).run();
-    const result = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));
-    failures.end(result !== null);
-    let outcome = result && outcomeOf(result, control, purpose === 'step' && owner.overruns.has(key));
+    let outcome = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));
+    failures.end(outcome !== null);
+    if (outcome !== null && control.write !== null) outcome = { ...outcome, write: control.write };
     const stall = stallOf();
     if (stall !== null) {
-      owner.kept.set(id, { outcome: result && outcomeToKeep(result, outcome!, control), failures: failures.count });
+      const usable = outcome && outcomeToKeep(outcome, control, options);
+      owner.kept.set(id, { outcome: usable, failures: failures.count, evidence: options.guard?.evidence });
       this.#reportStall(stall, control);
     }
-    if (result !== null) this.#survived();
+    if (outcome !== null) this.#survived();
     if (outcome !== null && control.settle !== null) outcome = await run.repairs.settled(control, outcome, key);
     this.#ended();
     return outcome;
@@ -154,7 +152,7 @@ export class RunAttempts {
   }
 
   #hangEnded(name: string): void {
-    const stored = this.#run.journal.entries.get(name);
+    const stored = this.#run.journal.effect(name);
     if (stored?.hangsSince === undefined || this.#run.hasLeft) return;
     const { hangsSince: _, ...entry } = stored;
     this.#run.journal.set(name, entry);
@@ -177,27 +175,10 @@ export class RunAttempts {
   }
 }
 
-/** `hasOverrun`: the function of an attempt that has timed out is still running. */
-function outcomeOf(result: AttemptResult, { name, purpose, write }: AttemptControl, hasOverrun: boolean): StepOutcome {
-  const outcome = storedOutcome(result, result.isSettled && !hasOverrun, purpose === 'undo' ? null : name);
-  return write === null ? outcome : { ...outcome, write };
-}
-
-/** Copies the result at once: the user may still change it. `step`: null if nothing reads it. */
-function storedOutcome(result: AttemptResult, isSettled: boolean, step: string | null): StepOutcome {
-  const { mayHaveEffect } = result;
-  if ('error' in result) return { error: result.error, isSettled, mayHaveEffect };
-  try {
-    return { value: step === null ? {} : storedValue(resultName(step), result.result), isSettled };
-  } catch (error) {
-    return { error, isSettled, mayHaveEffect, unstored: { result: result.result } };
-  }
-}
-
 /** Returns the outcome that a later load of the run may use instead of an attempt, or null. */
-function outcomeToKeep(result: AttemptResult, outcome: StepOutcome, control: AttemptControl): StepOutcome | null {
+function outcomeToKeep(outcome: StepOutcome, control: AttemptControl, { guard }: AttemptOptions): StepOutcome | null {
   // The database knows the outcome of a transaction, also of one that another owner has made.
-  if (result.isAborted || control.isTransaction || control.isEnded) return null;
+  if (outcome.isAborted === true || control.isTransaction || control.isEnded) return null;
   // Another owner may repeat the step before the outcome is used. Only a refusal holds then.
-  return 'error' in outcome && !NonRetryableError.is(outcome.error) ? { ...outcome, isSettled: false } : outcome;
+  return outcome.isExhausted === true && guard?.rules.effect === 'declared' ? null : outcome;
 }

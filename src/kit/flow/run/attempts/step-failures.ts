@@ -5,7 +5,7 @@
  * only if somebody needs it: an operator who wants to see why the run waits, or the next owner, who
  * continues the time of `retryFor`, a back-off, or the count of a guard.
  */
-import type { StoredBackOff } from '../../records.ts';
+import type { StoredBackOff } from '../../journal-entry.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
 import { storedError } from '../../stored-error.ts';
 import type { FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
@@ -29,7 +29,9 @@ export class StepFailures {
   readonly #beganAt: number;
   #last: FailedAttempt | null = null;
   #storedWrite: number | undefined;
+  #storedKeyless = 0;
   #isDoubtStored: boolean;
+  #isTimeStored = false;
 
   constructor(owner: FailingOwner, run: FailingRun, control: AttemptControl, options: AttemptOptions, kept: number) {
     const { environment } = owner.context;
@@ -42,7 +44,7 @@ export class StepFailures {
     this.earlierPause = { attempts: backOff?.attempts ?? 0, leftMs: leftOf(backOff, environment.wallNow()) };
     this.#beganAt = environment.now() + this.earlierPause.leftMs;
     this.#observed = owner.failingSteps.observe(run.flow.name, () => this.#save());
-    this.#isDoubtStored = options.guard?.ofOutcome?.isInDoubt === true;
+    this.#isDoubtStored = options.guard?.isInDoubt === true;
   }
 
   get count(): number {
@@ -56,34 +58,36 @@ export class StepFailures {
 
   add(failure: FailedAttempt): void {
     const { name, key, purpose, write } = this.#control;
-    const { guard, onFailure } = this.#options;
+    const { onFailure } = this.#options;
     const { flow, id } = this.#run;
     this.#last = failure;
     this.#observed.failed(failure);
     this.#owner.failingSteps.reports.failed({ flow: flow.name, id, name, purpose, key: key! }, failure, this.count);
     onFailure?.(failure);
-    // Part of the commit that makes the run stuck.
-    if (guard?.keyUse.hasReusedKey === true && !this.#run.hasLeft) this.#store();
     if (failure.isLast) return;
     // A restore can only be noticed if the journal has the write.
     if (write?.revision !== this.#storedWrite && this.#owner.history !== null) {
       this.#storedWrite = write?.revision;
       this.#save();
     }
-    if (!this.#control.isEnded && !this.#run.hasLeft) this.#storeDoubt(failure);
+    const { guard } = this.#options;
+    if (guard?.isUnknown !== true || guard.isBlocked || this.#run.hasLeft) return;
+    // The next owner continues the count of a step without a key.
+    const { keylessAttempts = 0 } = guard.evidence;
+    const isLimited = guard.rules.retryForMs === undefined && guard.rules.attempts !== Infinity;
+    if (isLimited && keylessAttempts > this.#storedKeyless) {
+      this.#storedKeyless = keylessAttempts;
+      this.#save();
+    }
+    if (guard.isInDoubt) this.showDoubt();
   }
 
-  #storeDoubt({ isAttempt }: FailedAttempt): void {
-    const doubt = this.#options.guard?.ofOutcome;
-    if (doubt?.isKeyless === true && isAttempt) {
-      // The next owner continues the count.
-      this.#store();
-      void this.#run.save();
-    }
-    if (this.#options.purpose !== 'step' || doubt?.isInDoubt !== true) return;
-    if (!this.#isDoubtStored) this.#store();
+  /** Stores the stop of the guard, in one commit with the evidence that has led to it. */
+  showDoubt(): void {
+    const guard = this.#options.guard!;
+    if (this.#last !== null && (!this.#isDoubtStored || guard.isBlocked)) this.#store();
     this.#isDoubtStored = true;
-    doubt.markStuck();
+    guard.show();
   }
 
   /** The run is evicted during a pause. */
@@ -95,8 +99,14 @@ export class StepFailures {
   /** No further attempt follows. If the step has no outcome, the next owner continues its time. */
   end(hasOutcome: boolean): void {
     this.#observed.end();
+    if (!hasOutcome) this.storeTime();
+  }
+
+  /** Stores once for how long the step has been tried, when its owner stops. */
+  storeTime(): void {
     const hasTimeLimit = this.#options.limits?.retryForMs !== undefined;
-    if (!hasOutcome && hasTimeLimit && this.#last !== null && !this.#run.hasLeft) this.#store();
+    if (hasTimeLimit && !this.#isTimeStored && this.#last !== null && !this.#run.hasLeft) this.#store();
+    this.#isTimeStored = true;
   }
 
   #save(): void {
@@ -106,14 +116,12 @@ export class StepFailures {
   }
 
   #store(pause?: StoredBackOff): void {
-    const { guard, limits, storeFailure } = this.#options;
+    const { limits, storeFailure } = this.#options;
     const { attempts, error } = this.#last!;
     const { name, message } = storedError(error);
     const progress = {
       ...(limits?.retryForMs !== undefined && { triedMs: Math.floor(this.triedMs + (pause?.ms ?? 0)) }),
       ...(pause && { backOff: pause }),
-      ...(guard?.ofOutcome?.isInDoubt === true && { isInDoubt: true as const }),
-      ...guard?.keyUse,
     };
     storeFailure?.({ attempts, error: { name, message }, progress });
   }

@@ -19,7 +19,7 @@ const members = new WeakMap<object, Set<object>>();
 export class CallPromise<T> extends ObservedPromise<T> {
   /** Called for each use. */
   onUse: (() => void) | null = null;
-  /** The promise of a wait was passed to `Promise.all` or `allSettled`. Only reports rely on it. */
+  /** The promise of a wait was passed to `Promise.all` or `allSettled`, and so is in no race. */
   isGathered = false;
   readonly #uses: { readonly use: Use; readonly resolvers?: readonly [resolve: object, reject: object] }[] = [];
   /** `constructor` was just read. A combinator calls `then` next. */

@@ -2,11 +2,15 @@
 import { KvorumError } from '../../../../errors.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { withPlaceholders } from '../../../placeholders.ts';
-import { resultName, type JournalEntry } from '../../records.ts';
-import { restoredError } from '../../stored-error.ts';
+import { resultName, type StoredValue } from '../../records.ts';
+import { restoredError, type StoredError } from '../../stored-error.ts';
 
 /** Returns the result of a step or wait as the function gets it, or throws its error. */
-export function valueOf(name: string, { result, lost, error }: JournalEntry, cause?: unknown): unknown {
+export function valueOf(
+  name: string,
+  { result, lost, error }: StoredValue & { readonly error?: StoredError },
+  cause?: unknown,
+): unknown {
   if (error !== undefined) throw restoredError(error, cause);
   return lost === undefined ? ownCopy(result) : withPlaceholders(resultName(name), ownCopy(result), lost);
 }

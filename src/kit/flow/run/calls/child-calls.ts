@@ -1,16 +1,18 @@
 /** ChildCalls answers `run.child` and `run.children`, as run-steps.ts does for steps. */
+import { messageOf } from '../../../../errors.ts';
 import { otherChildren, settledOf, type ChildCall } from '../../children/child-call.ts';
 import { bytesOfList } from '../../children/child-keys.ts';
 import { undoChildren } from '../../children/child-undo.ts';
 import type { RunChildren } from '../../children/run-children.ts';
-import type { ChildOutcome, JournalEntry } from '../../records.ts';
+import type { ChildEntry, JournalEntry } from '../../journal-entry.ts';
+import type { ChildOutcome } from '../../records.ts';
 import { childCallId } from '../../run-id.ts';
-import { storedError, withUnknownOutcome } from '../../stored-error.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { RunSteps } from '../steps/run-steps.ts';
 import { stepKey, type KeyFields } from '../steps/step-key.ts';
 import type { WaitRaces } from '../waits/wait-races.ts';
 import { forever, valueOf } from './call-results.ts';
+import { Misuse } from './misuse.ts';
 import type { CallingRun, RunCalls } from './run-calls.ts';
 
 interface ChildParts {
@@ -48,7 +50,8 @@ export class ChildCalls {
     if (calls.hasFailed) return calls.withhold(call);
     if (!hasBegun && !this.#begin(name, request, keys, fields)) return forever();
     calls.openAdded.opened(call);
-    const waiting = run.children.wait(name, request.children);
+    const slots = request.children.map((child) => ({ ...child, version: request.version }));
+    const waiting = run.children.wait(name, slots);
     run.check();
     const outcomes = await waiting;
     if (outcomes === null) return calls.withhold(call);
@@ -76,7 +79,8 @@ export class ChildCalls {
     // For its undo, a call of children is a step whose outcome is always known.
     steps.declared.set(name, {
       work: forever,
-      attempts: 1,
+      rules: { effect: 'none', attempts: undefined, retryForMs: undefined },
+      undoRetryForMs: request.undoRetryForMs,
       undo: undo && ((attempt, step) => undoChildren(owner, run, { name: step, undo }, attempt)),
     });
     return conflict === null;
@@ -91,7 +95,7 @@ export class ChildCalls {
   }
 
   /** Returns false if the run may begin nothing new. */
-  #begin(name: string, request: ChildCall, keys: KeyFields, fields: JournalEntry): boolean {
+  #begin(name: string, request: ChildCall, keys: KeyFields, fields: ChildEntry): boolean {
     const { owner, run, calls } = this.#parts;
     if (run.hasLeft || run.machine.hasOutcome || run.repairs.isCancelDue || run.lostWrites !== undefined) return false;
     calls.storePassed();
@@ -100,16 +104,18 @@ export class ChildCalls {
     return true;
   }
 
-  /** The entry has the outcome of a single child, or the reason why it has no room for it. */
+  /** The entry has the outcome of a single child. Throws a Misuse if the run has no room for it. */
   #record(name: string, single: ChildOutcome | null): JournalEntry {
-    const { journal, replay } = this.#parts.run;
-    const { id: _, ...outcome } = single ?? { id: '' };
-    const [open, order] = [journal.entries.get(name)!, journal.nextOrder()];
+    const { flow, journal, replay } = this.#parts.run;
+    const { id: _id, isIrreversible: _final, isLasting: _lasting, ...outcome } = single ?? { id: '' };
+    const [open, order] = [journal.effect(name)!, journal.nextOrder()];
     const entry = { ...open, order, ...(open.isOptional && replay.placeOf(order)), begun: replay.order.begun };
     try {
-      journal.set(name, { ...entry, ...outcome });
+      // A loop of `oneAtATime` needs no result, and no deploy could make room for one.
+      journal.set(name, flow.isLoop && single?.error === undefined ? entry : { ...entry, ...outcome });
     } catch (error) {
-      journal.set(name, { ...entry, error: withUnknownOutcome(storedError(error)) });
+      // The flow would take an error for a failure of a child that has succeeded.
+      throw new Misuse(`the result of ${decodeURIComponent(name)} has no room: ${messageOf(error)}`);
     }
     return journal.entries.get(name)!;
   }

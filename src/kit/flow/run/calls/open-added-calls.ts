@@ -36,6 +36,7 @@ export class OpenAddedCalls {
   #update(name: string, isMade: boolean): void {
     const entry = this.#journal.entries.get(name);
     if (entry === undefined || entry.order !== undefined || (isMade && entry.waitsForReplay === true)) return;
-    this.#journal.set(name, { ...entry, waitsForReplay: isMade, ...(entry.isAwaited && { isAwaited: isMade }) });
+    const awaited = entry.isAwaited === true ? { ...entry, isAwaited: isMade } : entry;
+    this.#journal.set(name, { ...awaited, waitsForReplay: isMade });
   }
 }

@@ -10,13 +10,12 @@
  * An "inner" call is made by the function of a step. A replay does not repeat a finished step, and
  * so need not repeat its inner calls.
  */
-import { KvorumError } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
-import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
-import { CUT_SHORT } from '../../doubts.ts';
-import { MAX_STEPS, type JournalEntry } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
+import { MAX_STEPS } from '../../records.ts';
+import { CancelledError } from '../../repair/cancelled-error.ts';
 import type { RunRepairs } from '../../repair/run-repairs.ts';
-import { restoredError } from '../../stored-error.ts';
+import type { RunStop } from '../../stop/run-stop.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { LostWrites } from '../journal/lost-writes.ts';
 import type { IdentifiedCall, Permission, Replay } from '../replay/replay.ts';
@@ -26,6 +25,7 @@ import type { FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
 import type { WaitRaces } from '../waits/wait-races.ts';
 import { forever } from './call-results.ts';
 import { enterFlow } from './flow-context.ts';
+import { Misuse } from './misuse.ts';
 import { OpenAddedCalls } from './open-added-calls.ts';
 import { RunClock } from './run-clock.ts';
 
@@ -39,7 +39,7 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   /** An earlier owner may have begun the same step. */
   readonly isTakenOver: boolean;
   /** See `LoadedRun`. */
-  readonly isUnbegun: boolean;
+  readonly mayLackSteps: boolean;
   /** Resolves when the function may get the result. */
   whenDue(name: string): Promise<void>;
   /** Writes the journal, and keeps a timer of the run due. */
@@ -50,10 +50,8 @@ export interface CallingRun extends OwnedRun, Omit<FailedRun, 'steps'> {
   stepBegins(): void;
   /** The replay has moved. */
   moved(): void;
-  /** Holds the run as if its function had thrown for a bug. */
-  foundBug(problem: string): void;
   /** The run is stuck. */
-  stick(reason: string): Promise<void>;
+  stick(stop: RunStop): Promise<void>;
 }
 
 export class RunCalls {
@@ -65,18 +63,17 @@ export class RunCalls {
   readonly #run: CallingRun;
   readonly #journal: Journal;
   readonly #replay: Replay;
-  readonly #races: Pick<WaitRaces, 'ended'>;
+  readonly #races: Pick<WaitRaces, 'ended' | 'reacted'>;
   /** Added calls that the run has left out. A replay that ends in a hold must not store them. */
   readonly #skipped = new Map<string, JournalEntry>();
-  /** Null unless the run is cancelled, or has given up its open steps. */
-  #cancelError: Error | null = null;
+  /** The run is cancelled, or has given up its open steps. */
+  #isCancelled = false;
   #hasNewResult = false;
   #nextRound: { readonly state: unknown } | null = null;
-  #hasCallAfterContinue = false;
   /** Context of the flow's function. */
   #context: object | null = null;
 
-  constructor(owner: Pick<RunOwner, 'resume'>, run: CallingRun, races: Pick<WaitRaces, 'ended'>) {
+  constructor(owner: Pick<RunOwner, 'resume'>, run: CallingRun, races: Pick<WaitRaces, 'ended' | 'reacted'>) {
     this.#owner = owner;
     this.#run = run;
     this.#journal = run.journal;
@@ -90,8 +87,7 @@ export class RunCalls {
   start(): void {
     this.#context = currentContext();
     enterFlow(this.#run);
-    const { isCancelled, failure } = this.#journal.record;
-    if (isCancelled === true) this.#cancelError ??= restoredError(failure!);
+    this.#isCancelled ||= this.#journal.record.isCancelled === true;
   }
 
   /** The function has got a result that no earlier owner had. */
@@ -109,11 +105,11 @@ export class RunCalls {
   }
 
   get isCancelled(): boolean {
-    return this.#cancelError !== null;
+    return this.#isCancelled;
   }
 
-  cancel(error: Error): void {
-    this.#cancelError = error;
+  cancel(): void {
+    this.#isCancelled = true;
   }
 
   get hasFailed(): boolean {
@@ -141,17 +137,15 @@ export class RunCalls {
   }
 
   /**
-   * Throws if a step of a failed or cancelled run makes the call: the run waits for that step.
-   *
-   * The step then cannot find out its outcome, so that is reported. For example, an earlier attempt
-   * may have got past the call, charged, and lost the response or its process. ADR 0097 says why
-   * the result of an inner call is not stored before the step gets it.
+   * Throws if a step of a failed or cancelled run makes the call: the run waits for that step. The
+   * error is no refusal, since the step may have charged before, or in an earlier attempt.
    */
   endFailedStep(): void {
-    const step = this.hasFailed ? this.#run.repairs.attemptWith(currentContext().idempotencyKey) : undefined;
-    if (step === undefined) return;
-    if (this.#journal.entries.get(step)?.undo === 'unknown') this.#run.reportUnknown(step, CUT_SHORT);
-    throw this.#cancelError ?? new NonRetryableError('the run has failed, so it begins no further step or wait');
+    const { failure, isCancelled } = this.#journal.record;
+    if (failure === undefined || !this.isInAttempt) return;
+    throw new CancelledError(
+      isCancelled ? failure.message : 'the run has failed, so it begins no further step or wait',
+    );
   }
 
   // Names
@@ -168,40 +162,29 @@ export class RunCalls {
   add(name: string): void {
     if (this.names.has(name)) {
       this.endFailedStep();
-      throw new KvorumError(
-        'ERR_INVALID_ARGUMENT',
+      throw new Misuse(
         `the run has used the name ${decodeURIComponent(name)} before: in a loop, add the id of the item`,
       );
     }
     if (this.names.size >= MAX_STEPS) {
-      throw new KvorumError(
-        'ERR_TOO_LARGE',
+      throw new Misuse(
         `the run has more than ${MAX_STEPS} steps: continue with run.continueAsNew(state), or use run.children`,
-        { details: { limit: MAX_STEPS } },
       );
     }
-    if (this.#nextRound !== null) this.#reportCallAfterContinue(name);
+    if (this.#nextRound !== null && !this.#run.machine.hasReturned && !this.isInStep && !this.#replay.hasBegun(name)) {
+      throw new Misuse(
+        `the flow calls ${decodeURIComponent(name)} after continueAsNew, which throws to end the function: ` +
+          'call continueAsNew outside of try',
+      );
+    }
+    this.#races.reacted();
     this.names.add(name);
     if (this.isInStep) this.clock.ignore(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
     this.#run.order.markEarlyResult(this.#journal);
-    this.#replay.asked(name, this.#run.now());
+    this.#replay.asked(name);
     this.#run.moved();
     this.#run.check();
-  }
-
-  /**
-   * The function has caught the error of `continueAsNew`, and makes a further call. That is only
-   * reported, since programs for earlier releases may rely on the call being executed.
-   */
-  #reportCallAfterContinue(name: string): void {
-    if (this.#hasCallAfterContinue || this.#run.machine.hasReturned || this.isInStep || this.#replay.hasBegun(name))
-      return;
-    this.#hasCallAfterContinue = true;
-    const message =
-      `the flow calls ${decodeURIComponent(name)} after continueAsNew, which throws to end the function: ` +
-      'call continueAsNew outside of try';
-    this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message));
   }
 
   // Permissions and answers
@@ -237,26 +220,20 @@ export class RunCalls {
 
   /** If the replay is complete, stores what it has passed. Each later replay then does the same. */
   storePassed(): void {
-    const { passedWaits } = this.#replay;
     if (!this.#replay.isComplete) return;
     const journal = this.#journal;
+    const { passedWaits } = this.#replay;
     this.openAdded.replayed(this.names);
     if (passedWaits.size === 0 && this.#skipped.size === 0) return;
-    const end = this.#run.now();
-    this.storeAsPassed(passedWaits);
-    for (const [name, fields] of this.#skipped)
-      journal.set(name, { ...fields, order: journal.nextOrder(), at: end, end });
-    passedWaits.clear();
-    this.#skipped.clear();
-  }
-
-  /** Ends elapsed waits that the function does not ask for. They are no positions then. */
-  storeAsPassed(names: Iterable<string>): void {
-    const journal = this.#journal;
-    for (const name of names) {
-      if (this.names.has(name)) continue;
-      const { due: _, order = journal.nextOrder(), end = this.#run.now(), ...entry } = journal.entries.get(name)!;
+    const now = this.#run.now();
+    // Elapsed waits that the function has not asked for are no positions any more.
+    for (const name of passedWaits.difference(this.names)) {
+      const { due: _, order = journal.nextOrder(), end = now, ...entry } = journal.entries.get(name)!;
       journal.set(name, { ...entry, isOptional: true, order, end });
     }
+    for (const [name, fields] of this.#skipped)
+      journal.set(name, { ...fields, order: journal.nextOrder(), at: now, end: now });
+    passedWaits.clear();
+    this.#skipped.clear();
   }
 }

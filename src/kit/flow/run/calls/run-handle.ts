@@ -1,23 +1,28 @@
-/** The object that the function of a flow gets. It validates arguments. */
+/**
+ * RunHandle is the object that the function of a flow gets. It validates arguments. A mistake in
+ * them holds the run, because a function that got the error would fail and undo its steps.
+ */
 import { durationMs } from '../../../../base/duration-option.ts';
 import { reasonOf } from '../../../../base/environment.ts';
 import type { Duration, StandardSchema } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
-import { currentStep } from '../../../calls/open-requests.ts';
+import { currentStep, mistake } from '../../../calls/attempt-calls.ts';
 import { checkIsolation } from '../../../database/open-transaction.ts';
-import { nameOfFlow } from '../../../flow-name.ts';
+import { nameOfFlow, versionOfFlow } from '../../../flow-name.ts';
 import { checkPart } from '../../../keys.ts';
 import { checkOptions, type OptionNames } from '../../../options.ts';
 import type { Transaction } from '../../../tx/types.ts';
-import type { AttemptLimits } from '../attempts/attempt-types.ts';
 import { RunInvariantError } from '../run-invariants.ts';
 import type { DeclaredStep, WaitCall, WaitRequest } from '../run-types.ts';
 import { transactionStep, type TransactionScope } from '../steps/transaction-step.ts';
+import type { RepeatRules } from '../steps/step-rules.ts';
 import type { RunSteps } from '../steps/run-steps.ts';
 import type { WaitCalls } from '../waits/wait-calls.ts';
 import type { ChildCalls } from './child-calls.ts';
 import type { RunCalls } from './run-calls.ts';
+import { forever } from './call-results.ts';
+import { Misuse } from './misuse.ts';
 import { CallPromise } from './call-promise.ts';
 import { limitOf } from '../waits/wait-limit.ts';
 import { checkChildren, type ChildCall } from '../../children/child-call.ts';
@@ -38,21 +43,29 @@ import type {
 
 type WaitForOptions = WaitOptions<Duration | Date> & { readonly schema?: StandardSchema | undefined };
 
-const DEFAULT_ATTEMPTS = 10;
 /** Longest `timeout` and `maxPause`. A timer of Node ends after 24.8 days at the latest. */
 const MAX_TIMER_MS = 24 * 86_400_000;
-const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true, isolation: true };
+const TX_OPTIONS: OptionNames<TxStepOptions> = {
+  was: true,
+  added: true,
+  undo: true,
+  isolation: true,
+  attempts: true,
+  retryFor: true,
+};
 const STEP_OPTIONS: OptionNames<StepOptions> = {
   was: true,
   added: true,
   undo: true,
   irreversible: true,
+  optional: true,
   attempts: true,
   timeout: true,
   maxPause: true,
   retryFor: true,
+  undoRetryFor: true,
 };
-const CHILD_OPTIONS: OptionNames<Omit<ChildOptions, 'was'>> = { added: true, undo: true };
+const CHILD_OPTIONS: OptionNames<Omit<ChildOptions, 'was'>> = { added: true, undo: true, undoRetryFor: true };
 const CHILDREN_OPTIONS: OptionNames<ChildOptions> = { ...CHILD_OPTIONS, was: true };
 const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
@@ -68,6 +81,8 @@ export interface CalledParts {
     useSignal(): AbortSignal;
     /** Makes the run stuck, because the kit's own code has failed. */
     haltFor(error: unknown): Promise<void>;
+    /** Holds the run, because its function has misused this object. */
+    foundMistake(error: unknown): void;
   };
   readonly calls: Pick<RunCalls, 'clock' | 'continueWith'>;
   readonly steps: Pick<RunSteps, 'perform'>;
@@ -105,25 +120,27 @@ export class RunHandle implements Run {
   step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
     return this.#observed((isAwaited) => {
       checkOptions('step', options, STEP_OPTIONS);
-      const {
-        undo,
-        irreversible = false,
-        attempts = options.retryFor === undefined ? DEFAULT_ATTEMPTS : Infinity,
-      } = options;
+      const { undo, irreversible = false, optional = false } = options;
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
       if (typeof irreversible !== 'boolean' || (irreversible && undo !== undefined)) {
         throw invalid('irreversible', `irreversible of the step ${name} must be true or false, and excludes an undo`);
       }
-      if (!(attempts >= 1)) throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
+      const isDeclared = irreversible || undo !== undefined;
+      if (typeof optional !== 'boolean' || (optional && isDeclared)) {
+        throw invalid(
+          'optional',
+          `optional of the step ${name} must be true or false, and excludes undo and irreversible`,
+        );
+      }
       const step: DeclaredStep = {
         ...changesOf(name, options),
+        ...retriesOf(name, isDeclared ? 'declared' : optional ? 'none' : 'possible', options),
         work,
         undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
+        undoRetryForMs: retryTimeOf('undoRetryFor', options.undoRetryFor),
         isIrreversible: irreversible,
-        attempts,
-        limits: limitsOf(name, options),
       };
       return this.#parts.steps.perform(name, 'step', step, isAwaited);
     });
@@ -142,7 +159,7 @@ export class RunHandle implements Run {
       const step: DeclaredStep = {
         ...changesOf(name, options),
         ...transactionStep(transaction, work, options as TxStepOptions),
-        attempts: DEFAULT_ATTEMPTS,
+        ...retriesOf(name, 'none', options),
       };
       return this.#parts.steps.perform(name, 'tx', step, isAwaited);
     });
@@ -158,7 +175,11 @@ export class RunHandle implements Run {
       checkOptions('run.child', options, CHILD_OPTIONS);
       const name = `child/${nameOfFlow(flow, this.#parts.run.service)}/${checkPart('id', id)}`;
       const children = [{ id, input: asJson('input', input) }];
-      return this.#startChildren({ name, flow: flow.name, children, isSingle: true }, options, isAwaited);
+      return this.#startChildren(
+        { name, flow: flow.name, version: versionOfFlow(flow), children, isSingle: true },
+        options,
+        isAwaited,
+      );
     });
   }
 
@@ -172,12 +193,12 @@ export class RunHandle implements Run {
       checkOptions('run.children', options, CHILDREN_OPTIONS);
       checkPart('name of the children', name);
       const call = { name, flow: nameOfFlow(flow, this.#parts.run.service), children: checkChildren(name, list) };
-      return this.#startChildren({ ...call, isSingle: false }, options, isAwaited);
+      return this.#startChildren({ ...call, version: versionOfFlow(flow), isSingle: false }, options, isAwaited);
     });
   }
 
   #startChildren<T>(
-    call: Omit<ChildCall, 'undo'>,
+    call: Omit<ChildCall, 'undo' | 'undoRetryForMs'>,
     options: ChildOptions<T>,
     isAwaited: () => boolean,
   ): Promise<unknown> {
@@ -187,7 +208,8 @@ export class RunHandle implements Run {
     if (currentContext().idempotencyKey !== undefined) {
       throw invalid('run', `cannot start ${name} inside of a step or undo: call it in the function of the flow`);
     }
-    return this.#parts.children.child({ ...call, ...changesOf(name, options), undo }, isAwaited);
+    const undoRetryForMs = retryTimeOf('undoRetryFor', options.undoRetryFor);
+    return this.#parts.children.child({ ...call, ...changesOf(name, options), undo, undoRetryForMs }, isAwaited);
   }
 
   waitFor(message: string, options: WaitForOptions = {}): Promise<{ readonly data: never } | null> {
@@ -251,13 +273,15 @@ export class RunHandle implements Run {
   #observed<T>(call: (isAwaited: () => boolean) => Promise<unknown>): CallPromise<T> {
     const step = currentStep();
     let outcome: Promise<unknown>;
-    try {
-      step?.timeoutSignal?.throwIfAborted();
-      outcome = call(() => promise.isObserved);
-      step?.waitsFor(outcome);
-    } catch (thrown) {
-      const error = thrown as Error;
-      outcome = Promise.reject(error);
+    if (step?.timeoutSignal?.aborted === true) outcome = Promise.reject(reasonOf(step.timeoutSignal));
+    else {
+      try {
+        outcome = call(() => promise.isObserved);
+        step?.waitsFor(outcome);
+      } catch (thrown) {
+        const error = thrown as Error;
+        outcome = this.#isHeldFor(error) ? forever() : Promise.reject(error);
+      }
     }
     const promise: CallPromise<T> = new CallPromise<T>((resolve, reject) => {
       const settle = (give: () => void): void => {
@@ -269,6 +293,7 @@ export class RunHandle implements Run {
         (error: Error) => {
           // The promise stays pending: a rejection would look like a failed step, and start undos.
           if (error instanceof RunInvariantError) return void this.#parts.run.haltFor(error);
+          if (error instanceof Misuse && this.#isHeldFor(error)) return;
           // The step has the timeout as its own failure.
           if (error !== step?.timeoutSignal?.reason) promise.fails(error);
           settle(() => reject(error));
@@ -279,6 +304,13 @@ export class RunHandle implements Run {
     return promise;
   }
 
+  /** Returns false inside a step, which gets the error, and whose guard then holds the run. */
+  #isHeldFor(error: Error): boolean {
+    if (currentStep() !== null) mistake(error);
+    else this.#parts.run.foundMistake(error);
+    return currentStep() === null;
+  }
+
   now(): number {
     const now = this.#parts.run.now();
     // A replay does not repeat a step, so a step may read the present time.
@@ -286,7 +318,12 @@ export class RunHandle implements Run {
   }
 
   continueAsNew(state: unknown): never {
-    this.#parts.calls.continueWith(asJson('state', state));
+    try {
+      this.#parts.calls.continueWith(asJson('state', state));
+    } catch (error) {
+      this.#isHeldFor(error as Error);
+      throw error;
+    }
     // Ends the function. If the function catches the error, the run continues as new all the same.
     throw new Error('the run continues as new');
   }
@@ -310,22 +347,29 @@ function identityOf(type: 'wait' | 'sleep', { name, was, added }: SleepOptions):
   return { name, was, added };
 }
 
-function limitsOf(
+function retriesOf(
   name: string,
-  options: Pick<StepOptions, 'timeout' | 'maxPause' | 'retryFor'>,
-): AttemptLimits | undefined {
-  const { timeout, maxPause, retryFor } = options;
-  if (timeout === undefined && maxPause === undefined && retryFor === undefined) return undefined;
+  effect: RepeatRules['effect'],
+  { attempts, timeout, maxPause, retryFor }: Pick<StepOptions, 'attempts' | 'timeout' | 'maxPause' | 'retryFor'>,
+): Pick<DeclaredStep, 'rules' | 'limits'> {
+  if (attempts !== undefined && !(attempts >= 1))
+    throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
+  const retryForMs = retryTimeOf('retryFor', retryFor);
+  const rules = { effect, attempts, retryForMs };
+  if (timeout === undefined && maxPause === undefined && retryFor === undefined) return { rules };
   const timerMs = (option: string, value: Duration | undefined): number | undefined => {
     const ms = value === undefined ? undefined : durationMs(option, value);
     if (ms === undefined || (ms >= 1 && ms <= MAX_TIMER_MS)) return ms;
     throw invalid(option, `${option} of the step ${name} must be from 1 ms to 24 days, not ${JSON.stringify(value)}`);
   };
   return {
-    timeoutMs: timerMs('timeout', timeout),
-    maxPauseMs: timerMs('maxPause', maxPause),
-    retryForMs: retryFor === undefined ? undefined : durationMs('retryFor', notNegative(retryFor)),
+    rules,
+    limits: { timeoutMs: timerMs('timeout', timeout), maxPauseMs: timerMs('maxPause', maxPause), retryForMs },
   };
+}
+
+function retryTimeOf(option: string, value: Duration | undefined): number | undefined {
+  return value === undefined ? undefined : durationMs(option, notNegative(value));
 }
 
 function changesOf(name: string, { was, added }: StepChanges): StepChanges {

@@ -1,14 +1,15 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
 import { del, put, type Operation } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
 import { traceOf } from '../../../calls/call-context.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent, type EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
-import { reportDoubt } from '../../doubts.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
+import { hasAskedForTurn } from '../../loops/restarted-run.ts';
 import { cancelMarker } from '../../loops/loop-children.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
-import { RUN_FORMAT, storedValue } from '../../records.ts';
+import { inputVersionOf, RUN_FORMAT, storedValue } from '../../records.ts';
 import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../records.ts';
 import { nextRunId, originOf, runIdAfter } from '../../run-id.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
@@ -104,7 +105,7 @@ export class RunEnd {
       }),
     };
     const { messageIds = [], ...finished } = decided;
-    this.#reportUnread(outcome, recorded);
+    this.#reportUnread(recorded);
     if (parent !== undefined && journal.end === null) {
       const end = [put(key + END_PART, JSON.stringify(decided)), ...this.#waits.keepDue()];
       if (!(await this.#owner.write(end, () => true))) return run.leave();
@@ -119,8 +120,12 @@ export class RunEnd {
       caller: record.caller,
     };
     const hasRow = recorded !== undefined && recorded !== journal.end;
-    const deferredRow = history === null || hasRow ? [] : await history.store(row, this.#owner.stopping);
-    if (deferredRow === null) return run.leave();
+    if (history !== null && !hasRow) {
+      // Only the memory has the outcome of the last step or undo, and an outage may last for hours.
+      const isStored = await history.store(row, this.#owner.stopping, () => this.#writer.writeRest());
+      await this.#writer.close();
+      if (!isStored) return run.leave();
+    }
     if (this.#run.hasLeft) return this.#owner.resume(run);
     if (parent !== undefined && !(await tellParent(this.#owner, run, parent, finished))) return;
     const mayRestart = 'error' in outcome && finished.isInputShortened === true;
@@ -137,9 +142,9 @@ export class RunEnd {
     };
     const stored = history === null || hasRow ? finished : { ...finished, row: facts };
     const commit = (mark: readonly Operation[]): Promise<boolean> =>
-      this.#owner.finish(run, stored, [...operations, ...mark], { wholeInput, deferredRow });
+      this.#owner.finish(run, stored, [...operations, ...mark], wholeInput);
     if (await ends.end(journal.stamp, commit)) {
-      this.#dropCopy(deferredRow.length > 0);
+      this.#dropCopy();
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
       if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
@@ -163,7 +168,7 @@ export class RunEnd {
     const commit = (mark: readonly Operation[]): Promise<boolean> =>
       this.#owner.delete(run, [...operations, ...kept, ...mark]);
     if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return run.leave();
-    this.#dropCopy(false);
+    this.#dropCopy();
     // Before a handoff: an owner of an earlier release would drop a message without a run.
     const starting = startForMessages(context, loop).then(() => keptIds.trim());
     await starting.finally(() => this.#owner.reload(run));
@@ -174,7 +179,9 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { awaited, caller, repairs, parent, isStrict } = journal.record;
+    const { awaited, caller, repairs, parent, flowVersion = 1 } = journal.record;
+    // The wait for a turn passes on the input of the restart, which keeps its version.
+    const askedVersion = hasAskedForTurn(journal) ? inputVersionOf(journal.record) : 0;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
@@ -182,13 +189,13 @@ export class RunEnd {
       input: state,
       at: run.now(),
       // The round stores nothing before its first step, so other code must not take it for new.
-      flowVersion: run.flow.version,
+      // After a rollback, the earlier version may not understand the state.
+      flowVersion: askedVersion || Math.max(flowVersion, run.flow.version),
       ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
       ...(caller !== undefined && { caller }),
       ...traceOf(journal.record),
       ...(repairs !== undefined && { repairs }),
-      ...(isStrict && { isStrict }),
       ...(parent !== undefined && { parent }),
       ...journal.carriedWrite,
     };
@@ -208,37 +215,37 @@ export class RunEnd {
     }
     run.leave();
     if (!isWritten) return;
+    // No hold, because a listener that only sets a variable looks the same.
+    for (const message of this.#waits.races.unseenMessages) {
+      const text =
+        `a wait has taken the message ${message}, and the flow has not reacted before continueAsNew. If that wait ` +
+        'has lost a race, the message is lost: use the option timeout of waitFor, or pass the wait directly to Promise.race';
+      this.#owner.context.report(new KvorumError('ERR_INVALID_ARGUMENT', text), {
+        part: `flow ${run.flow.name}`,
+        key: run.id,
+      });
+    }
     this.#owner.restart(run, this.#waits.reader.backlog);
   }
 
-  /** `isDeferred`: only the cluster has the end, so the copy stays until the database has it. */
-  #dropCopy(isDeferred: boolean): void {
+  #dropCopy(): void {
     const { flow, id, journal } = this.#run;
     const { stamp, messageIds, messages } = journal;
-    const { history } = this.#owner;
-    if (history === null || (isDeferred && stamp === null)) return;
-    const name = { flow: flow.name, id };
-    const change = {
-      dropped: stamp === null ? [] : [stamp.copy],
-      taken: [...messageIds, ...messages.map((each) => each.id)],
-    };
-    if (isDeferred) history.dropAfterMove({ ...name, ...change, revision: journal.createRevision });
-    else void history.copies.change(name, change);
+    const dropped = stamp === null ? [] : [stamp.copy];
+    const taken = [...messageIds, ...messages.map((each) => each.id)];
+    void this.#owner.history?.copies.change({ flow: flow.name, id }, { dropped, taken });
   }
 
   /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */
-  #reportUnread(outcome: RunOutcome, recorded: FinishedRun | undefined): void {
+  #reportUnread(recorded: FinishedRun | undefined): void {
     const { journal, flow, id } = this.#run;
     const { context } = this.#owner;
-    if (recorded === undefined && !('error' in outcome)) return;
     const known = new Set(recorded?.messageIds);
     const unread = unreadMessages(journal).filter((message) => !known.has(message.id));
     if (unread.length === 0) return;
     // A row of an older version, or one past `keepRuns`, does not tell which messages its run has
     // got. Any of them may have come after the end.
     const isInDoubt = recorded !== undefined && recorded.messageIds === undefined;
-    if (isInDoubt) reportDoubt(context, 'unread_message', { flow: flow.name, id });
-    if (isInDoubt && context.isStrict !== true) return;
     context.report(unreadError(unread, isInDoubt), { part: `flow ${flow.name}`, key: id });
   }
 

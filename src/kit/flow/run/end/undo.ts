@@ -3,52 +3,51 @@
  *
  * The field `undo` of a step's entry says what is left to do, so that any owner can continue:
  *
- * - `open`: the undo has to run. It is repeated until it succeeds.
- * - `unknown`: an attempt of the step may still take effect, for example a request that has timed
- *   out. An undo now could come before that effect. So the step is first repeated with its
- *   idempotency key, until its outcome is settled (attempt-loop.ts).
+ * - `unknown`: the outcome of the step has to be found out first: see unresolved-steps.ts.
+ * - `open`: the undo has to run. It is repeated until it succeeds, as far as step-rules.ts permits.
+ *   For that, its start is committed before its first attempt.
  * - `done`: the undo has succeeded, or an operator has settled it.
  */
 import { KvorumError } from '../../../../errors.ts';
-import type { FailedAttempt, StepFailure, StepOutcome } from '../attempts/attempt-types.ts';
-import type { JournalEntry, StoredValue } from '../../records.ts';
-import { storedMessage } from '../../stored-error.ts';
+import type { EffectEntry, JournalEntry } from '../../journal-entry.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
 import { valueOf } from '../calls/call-results.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';
-import { StepGuard } from '../steps/step-guard.ts';
+import { storedEvidence, type RepeatRules } from '../steps/step-rules.ts';
+import { STUCK_AFTER, undoOptions } from './undo-options.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
 
-/** Number of failed attempts after which a run is shown as stuck. */
-const STUCK_AFTER = 20;
-/** Number of attempts with which a step that has `retryFor` passes a cancel on. */
-const CANCEL_ATTEMPTS = 10;
-
-/** Begins the reason of a run that is stuck because of `missingUndo`. */
-export const NO_UNDO = 'the run has failed, and the code has no undo for its step';
-
 /** The run has failed. The code may have undos that it lacked when the steps ended. */
 export function adoptUndos(journal: Journal, steps: ReadonlyMap<string, DeclaredStep>): void {
-  for (const [name, { undo }] of steps) {
-    const entry = journal.entries.get(name);
+  for (const [name, step] of steps) {
+    const entry = journal.effect(name);
     if (entry?.isUndoAssumed === true) {
-      const { isUndoAssumed: _, undo: assumed, ...known } = entry;
-      const isKept = undo !== undefined || assumed === 'done';
-      journal.set(name, { ...known, ...(isKept && assumed !== undefined && { undo: assumed }) });
+      const { isUndoAssumed: _, undo, ...known } = entry;
+      const isKept = undo !== undefined && (step.undo !== undefined || undo === 'done');
+      journal.set(name, { ...known, ...(isKept ? { undo } : undo === 'unknown' && unresolvedFields(step)) });
     }
     // A skipped step has not started.
-    if (undo === undefined || entry?.started === undefined || entry.undo !== undefined) continue;
-    if (entry.children !== undefined) {
-      if (entry.children.succeeded !== 0) journal.set(name, { ...entry, undo: 'open' });
+    if (step.undo === undefined || entry?.started === undefined || entry.undo !== undefined) continue;
+    if (entry.type === 'child') {
+      if (entry.children?.succeeded !== 0) journal.set(name, { ...entry, undo: 'open' });
       continue;
     }
-    const hasSucceeded = entry.order !== undefined && entry.error === undefined;
+    const hasSucceeded = (entry.order !== undefined && entry.error === undefined) || entry.late !== undefined;
     // A transaction that has failed was rolled back.
     if (entry.type === 'tx' && entry.error !== undefined && entry.error.fields?.['outcome'] !== 'unknown') continue;
-    journal.set(name, { ...entry, undo: hasSucceeded || entry.type === 'tx' ? 'open' : 'unknown' });
+    const { isUnresolved: _open, isIrreversible: _final, ...reversible } = entry;
+    journal.set(name, { ...reversible, undo: hasSucceeded || entry.type === 'tx' ? 'open' : 'unknown' });
   }
+}
+
+/** Returns the fields of an open step without an undo that may have taken effect. */
+export function unresolvedFields({ rules, isIrreversible }: DeclaredStep): {
+  isUnresolved?: true;
+  isIrreversible?: true;
+} {
+  return rules.effect === 'none' ? {} : { isUnresolved: true, ...(isIrreversible === true && { isIrreversible }) };
 }
 
 /** Steps whose undo has not succeeded, the last one first. */
@@ -60,138 +59,87 @@ export function stepsToUndo(entries: Entries): readonly (readonly [name: string,
 
 /** Whether the run is stuck with an undo that fails, and continues the back-off of that undo. */
 export function isStuckInBackOff(entries: Entries): boolean {
-  return (stepsToUndo(entries)[0]?.[1].undoBackOff?.attempts ?? 0) >= STUCK_AFTER;
+  return [...entries.values()].some(({ undoBackOff }) => (undoBackOff?.attempts ?? 0) >= STUCK_AFTER);
 }
 
-/** Returns the reason why a failed run cannot be undone with these steps. Null if it can. */
+/** Returns a step whose undo is left to do, and which these steps lack. Null if there is none. */
 export function missingUndo(entries: Entries, steps: ReadonlyMap<string, DeclaredStep>): string | null {
-  const [name] = stepsToUndo(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
-  if (name === undefined) return null;
-  return `${NO_UNDO} ${decodeURIComponent(name)} any more`;
+  return stepsToUndo(entries).find(([each]) => steps.get(each)?.undo === undefined)?.[0] ?? null;
 }
 
 /**
- * Resolves with true if all is undone, and with false if another owner has to continue. An owner
- * that stops tries each undo once, because the code of the next one may not reach the same steps.
+ * A release up to 0.10.0 has failed the run, and may have begun the next undo without storing that.
+ * It has then done so after the last time in the journal.
  */
-export async function undoSteps(run: FailedRun): Promise<boolean> {
+export function assumeUndoStart(journal: Journal): void {
+  const { record, entries, progressAt } = journal;
+  if (record.failure === undefined || record.hasUndoStarts === true) return;
+  const [name] = stepsToUndo(entries)[0] ?? [];
+  const entry = name === undefined ? undefined : journal.effect(name);
+  if (entry?.undo === 'open' && entry.undoAt === undefined) {
+    const times = [...(record.repairs ?? []), ...entries.values()].map(({ at = 0 }) => at);
+    journal.set(name!, { ...entry, undoAt: Math.max(progressAt ?? 0, ...times) });
+  }
+  journal.fail(record.failure);
+}
+
+/**
+ * Resolves with true if all is undone, and with false if another owner has to continue. `unstored`:
+ * results that the journal lacks, by step.
+ */
+export async function undoSteps(run: FailedRun, unstored: ReadonlyMap<string, unknown>): Promise<boolean> {
   const { journal } = run;
-  if (!(await cancelChildren(run))) return false;
-  const steps = stepsToUndo(journal.entries);
-  for (const [i, [name]] of steps.entries()) {
-    const isSettledByHand = (): boolean => journal.entries.get(name)!.undo === 'done';
-    if (isSettledByHand()) continue;
-    const {
-      undoAttempts: earlier = 0,
-      undoError: _undoError,
-      undoBackOff,
-      hangsSince: _hangsSince,
-      ...first
-    } = journal.entries.get(name)!;
+  for (const [name] of stepsToUndo(journal.entries)) {
+    const { undo: state, undoAt: earlierStart, undoEvidence } = journal.effect(name)!;
+    // An operator has settled the undo meanwhile.
+    if (state === 'done') continue;
     const step = run.steps.get(name)!;
-    const { work, undo, limits } = step;
-    const common = {
-      attempts: Infinity,
-      beginsAfterStop: true,
-      limits: limits && { ...limits, retryForMs: undefined },
-    };
-    let progress = undoBackOff && { backOff: undoBackOff };
-    const undoAt = first.undoAt ?? run.now();
-    const isStrict = run.isStrict || journal.record.isStrict === true;
-    const doubt = isStrict && first.undo === 'unknown' ? new StepGuard('outcome', run, name, step) : undefined;
-    const storeFailure = ({ attempts, error, progress: { backOff } }: StepFailure): void => {
-      const { undoBackOff: _, ...before } = journal.entries.get(name)!;
-      const failed = { undoAt, undoAttempts: earlier + attempts, undoError: error };
-      journal.set(name, { ...before, ...failed, ...doubt?.keyUse, ...(backOff && { undoBackOff: backOff }) });
-    };
-    const title = decodeURIComponent(name);
-    let entry: JournalEntry = { ...first, undoAt };
-    let result = (): unknown => valueOf(name, { type: entry.type, ...(entry.late ?? resultOf(entry)) });
-    if (entry.undo === 'unknown') {
-      // An earlier attempt may still take effect. After the undo, nothing would reverse it.
-      const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
-      const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
-      const outcome = await run.attempt(name, work, { ...options, guard: doubt, purpose: 'repetition' });
-      if (outcome === null) return false;
-      progress = undefined;
-      if (!isSettledByHand()) {
-        const unstored = storeLate(run, name, { ...entry, ...doubt?.keyUse }, outcome);
-        if (unstored !== undefined) result = () => unstored.result;
-        entry = journal.entries.get(name)!;
-      }
-      journal.resume();
-      if (!(await run.save())) return false;
-      if (isSettledByHand()) continue;
-    }
-    // Part of the next commit. An undo that continues its back-off keeps its last error.
-    if (progress === undefined) journal.set(name, entry);
-    const markStuck = stuckAfter(run, `the undo of ${title} fails`);
-    let failures = earlier;
-    const onFailure = (failure: FailedAttempt): void => {
+    const isLeftOpen = state === 'open' && earlierStart !== undefined;
+    const undoAt = isLeftOpen ? earlierStart : run.now();
+    if (!isLeftOpen) journal.set(name, { ...journal.effect(name)!, undoAt });
+    const rules = rulesOfUndo(step, journal.effect(name)!);
+    const evidence = storedEvidence(undoEvidence, isLeftOpen);
+    const guard = run.guards.add({ name, of: 'undo', rules, evidence, startedAt: () => undoAt });
+    // This commit also has the end of the undo before. The end of the run has that of the last.
+    if (!(await run.save())) return false;
+    const options = undoOptions(run, name, step, 'undo', guard);
+    let failures = journal.effect(name)!.undoAttempts ?? 0;
+    const earlier = failures;
+    const onFailure: typeof options.onFailure = (failure) => {
       failures = earlier + failure.attempts;
-      markStuck(failure);
+      options.onFailure!(failure);
     };
-    const call = (attempt: StepAttempt): unknown => undo!(undoAttempt(attempt, result()), name);
-    // The undo may find a mark of its own outside the cluster, and return without its refund.
-    const callForLost = async (attempt: StepAttempt): Promise<void> => {
-      await call(attempt);
-      if (journal.entries.get(name)!.dueUndoHashes!.length === 0) return;
-      const message =
-        'the undo has skipped a transaction that may be lost: check the keys, correct only what is missing, and settle the undo';
-      throw new KvorumError('ERR_CAS_FAILED', message);
-    };
-    const reverse = entry.dueUndoHashes === undefined ? call : callForLost;
-    const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure, progress };
-    if ((await run.attempt(name, reverse, { ...options, purpose: 'undo' })) === null) return false;
+    const work = (attempt: StepAttempt): Promise<void> => callUndo(run, name, attempt, unstored);
+    const isSettled = journal.effect(name)!.undo === 'done';
+    if (!isSettled && (await run.attempt(name, work, { ...options, onFailure })) === null) return false;
+    const { undoError: _error, undoBackOff: _pause, undoEvidence: _evidence, ...entry } = journal.effect(name)!;
     journal.set(name, { ...entry, undo: 'done', undoEnd: run.now(), ...(failures > 0 && { undoAttempts: failures }) });
+    guard.end();
     journal.resume();
-    // The end of the run contains the last one.
-    if (i < steps.length - 1 && !(await run.save())) return false;
   }
   return true;
 }
 
-/**
- * Only a step that waits for its child run passes a cancel on. So an open step of an earlier owner
- * is repeated for that, also if it has no undo. Resolves like `undoSteps`.
- */
-async function cancelChildren(run: FailedRun): Promise<boolean> {
-  const { journal } = run;
-  for (const [name, { hasChild, ...fields }] of journal.entries) {
-    const step = run.steps.get(name);
-    if (hasChild !== true || fields.undo !== undefined || step === undefined) continue;
-    // The undos must not wait for the hours of `retryFor`.
-    const attempts = step.limits?.retryForMs === undefined ? step.attempts : Math.min(step.attempts, CANCEL_ATTEMPTS);
-    const options = { attempts, limits: step.limits, fields, storeFailure: null };
-    if ((await run.attempt(name, step.work, { ...options, purpose: 'repetition' })) === null) return false;
-    journal.set(name, fields);
-  }
-  return true;
+/** The undo of a transaction takes effect exactly once. */
+function rulesOfUndo({ rules, undoRetryForMs }: DeclaredStep, { type }: EffectEntry): RepeatRules {
+  const attempts = rules.attempts === 1 ? 1 : undefined;
+  return { effect: type === 'tx' ? 'none' : 'declared', attempts, retryForMs: undoRetryForMs };
 }
 
-function resultOf({ result, lost }: JournalEntry): StoredValue {
-  return lost === undefined ? { result } : { result, lost };
-}
-
-/**
- * Stores the outcome of a repetition. Returns a result for which the journal has no room: the
- * outcome then stays unknown, so that the next owner repeats the step and gets the result, too.
- */
-function storeLate(
-  { journal }: FailedRun,
+async function callUndo(
+  { journal, steps }: FailedRun,
   name: string,
-  entry: JournalEntry,
-  outcome: StepOutcome,
-): StepOutcome['unstored'] {
-  const late = 'value' in outcome && outcome.value.result !== undefined ? outcome.value : undefined;
-  try {
-    journal.set(name, outcome.unstored === undefined ? { ...entry, undo: 'open', ...(late && { late }) } : entry);
-    return outcome.unstored;
-  } catch (error) {
-    if (!KvorumError.is(error, 'ERR_TOO_LARGE')) throw error;
-    journal.set(name, entry);
-    return { result: late?.result };
-  }
+  attempt: StepAttempt,
+  unstored: ReadonlyMap<string, unknown>,
+): Promise<void> {
+  const { late, result, lost } = journal.effect(name)!;
+  const value = unstored.has(name) ? unstored.get(name) : valueOf(name, late ?? { result, ...(lost && { lost }) });
+  await steps.get(name)!.undo!(undoAttempt(attempt, value), name);
+  // The undo may find a mark of its own outside the cluster, and return without its refund.
+  if ((journal.effect(name)!.dueUndoHashes?.length ?? 0) === 0) return;
+  const message =
+    'the undo has skipped a transaction that may be lost: check the keys, correct only what is missing, and settle the undo';
+  throw new KvorumError('ERR_CAS_FAILED', message);
 }
 
 /** Has getters, since the attempts note whether the undo reads its key and its signal. */
@@ -204,14 +152,5 @@ function undoAttempt(attempt: StepAttempt, result: unknown): UndoAttempt {
       return attempt.signal;
     },
     result,
-  };
-}
-
-function stuckAfter(run: FailedRun, what: string): (failure: FailedAttempt) => void {
-  return ({ error, countedAttempts, isAttempt, isLast }) => {
-    if (countedAttempts !== STUCK_AFTER || !isAttempt || isLast) return;
-    run.journal.stick(`${what}: ${storedMessage(error)}`);
-    run.report(error);
-    void run.save();
   };
 }

@@ -52,6 +52,11 @@ export class JournalWriter {
     await this.#last;
   }
 
+  /** The end of the run is late, after `close`. A further `close` waits for these commits. */
+  writeRest(): void {
+    this.#last = this.#last.then((isWritten) => isWritten && this.#writeUncopied(null));
+  }
+
   async #write(before: Promise<boolean>, operations: readonly Operation[]): Promise<boolean> {
     if (!(await before)) return false;
     const { ends, history, shard, stopping } = this.#owner;
@@ -72,11 +77,26 @@ export class JournalWriter {
         const copyNow = (): Promise<boolean> => copies.awaited(copy());
         const copied = beside === null ? copyNow() : copies.awaited(beside).then((hasParts) => hasParts || copyNow());
         if (!(await copies.mayAct(this.#name, batch.copied.stamp, copied, stopping))) {
+          // A step that was under way may have ended meanwhile.
+          if (stopping.aborted) await this.#writeUncopied(ends.now());
           this.#onLoss();
           return false;
         }
       }
       if (isLast) return true;
     }
+  }
+
+  /**
+   * Writes outcomes that the next owner would otherwise repeat, without waiting for the database.
+   * That owner copies the journal before it acts. `now`: null keeps the version stamp.
+   */
+  async #writeUncopied(now: number | null): Promise<boolean> {
+    while (this.#journal.hasUnwritten && !this.#owner.shard.signal.aborted) {
+      const batch = this.#journal.write(now);
+      if (batch.operations.length > 0 && !(await this.#owner.write(batch.operations, this.#isEnding))) return false;
+      batch.written();
+    }
+    return true;
   }
 }

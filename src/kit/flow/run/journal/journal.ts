@@ -32,19 +32,23 @@ import { readOutcomes } from '../../children/child-requests.ts';
 import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../../copies/version-stamp.ts';
 import type { CopiedCommit, VersionStamp } from '../../copies/version-stamp.ts';
 import type { RunRepair } from '../../record/run-description.ts';
-import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../../records.ts';
+import { parseEntry, textWithNext } from '../../journal-entry.ts';
+import { bytesOf, MAX_RUN_BYTES } from '../../records.ts';
+import type { RunStop } from '../../stop/run-stop.ts';
+import { haltOf, STOP_BARRIER_PART, STOP_BARRIER_TEXT, stopFields, withoutStop } from '../../stop/stored-stop.ts';
+import type { RunHalt } from '../../stop/stored-stop.ts';
+import { needsStopBarrier } from './stop-barrier.ts';
+import type { EffectEntry, JournalEntry, StepEntry } from '../../journal-entry.ts';
 import type {
   ChildOutcome,
-  ExportedRun,
   FinishedRun,
-  JournalEntry,
   ParentLink,
   RunDecisions,
-  RunHalt,
   RunRecord,
   RunWrite,
   StoredMessage,
 } from '../../records.ts';
+import type { ExportedRun } from '../../run-export.ts';
 import type { StoredError } from '../../stored-error.ts';
 
 export interface Message extends StoredMessage {
@@ -55,7 +59,7 @@ export interface Message extends StoredMessage {
   readonly isEarly: boolean;
 }
 
-type WriteFields = Pick<JournalEntry, 'write' | 'undoWrite' | 'dueUndoHashes'>;
+type WriteFields = Pick<EffectEntry, 'write' | 'undoWrite' | 'dueUndoHashes'>;
 
 /** Operations of one commit, and the function to call after it. */
 export interface JournalWrite {
@@ -126,6 +130,7 @@ export class Journal {
   readonly #uncopied = new Map<string, object>();
   /** See `BARRIER_PART`. */
   #hasBarrier = false;
+  #hasStopBarrier = false;
   /** Beginning of the last idempotency key. The next key mostly has it, too. */
   lastKeyPrefix: { readonly stepRun: string; readonly prefix: string } | null = null;
   /** The stored number of lost owners includes this owner: see `countOwner`. */
@@ -142,6 +147,8 @@ export class Journal {
   #bytes = 0;
   /** Name of an entry → its size. */
   readonly #sizes = new Map<string, number>();
+  /** Name of a step → size of its result, which is not in its entry yet. */
+  readonly #reserved = new Map<string, number>();
   /**
    * Name of a step → its fields `write` and `undoWrite`, which `set` adds to each version of its
    * entry. Null until a step writes.
@@ -213,8 +220,7 @@ export class Journal {
 
   /** Makes the journal of an exported run, without the reason why it is held or stuck. */
   static of(key: string, { record: exported, entries, decisions, outcomes = {} }: ExportedRun): Journal {
-    const { stuck: _, ...record } = exported;
-    const journal = new Journal({ key, value: JSON.stringify(record), createRevision: 0 });
+    const journal = new Journal({ key, value: JSON.stringify(withoutStop(exported)), createRevision: 0 });
     for (const [name, entry] of Object.entries(entries)) journal.#load(name, { value: JSON.stringify(entry) });
     journal.decisions = decisions;
     for (const [name, each] of Object.entries(outcomes)) journal.outcomes.set(name, each);
@@ -230,45 +236,48 @@ export class Journal {
     return haltOf(this.#record);
   }
 
-  /** The run waits for other code, or an operator. False if it was held for this reason already. */
-  hold(reason: string): boolean {
-    if (this.#record.stuck === HELD + reason) return false;
-    this.#change({ stuck: HELD + reason });
+  /** Returns the entry of a `run.step` or `run.tx`. */
+  step(name: string): StepEntry | undefined {
+    const entry = this.entries.get(name);
+    return entry?.type === 'step' || entry?.type === 'tx' ? entry : undefined;
+  }
+
+  /** Returns the entry of a call that can have an undo. */
+  effect(name: string): EffectEntry | undefined {
+    const entry = this.entries.get(name);
+    return entry?.type === 'child' ? entry : this.step(name);
+  }
+
+  /** The run waits for other code, or an operator. False if it has this stop already. */
+  stop(stop: RunStop): boolean {
+    const fields = stopFields(stop);
+    if (this.#record.stopHash === fields.stopHash && this.#record.stuck === fields.stuck) return false;
+    this.#change(fields);
     return true;
-  }
-
-  /** The run waits for an operator, or for an undo that keeps failing. */
-  stick(reason: string): void {
-    this.#change({ stuck: reason });
-  }
-
-  noteTrials(failed: Pick<RunRecord, 'wrongSkips' | 'guessesFirst'>): void {
-    this.#change(failed);
   }
 
   /** The run is neither held nor stuck any more. */
   resume(): void {
-    const { stuck, ...record } = this.#record;
-    if (stuck === undefined) return;
-    this.#record = record;
+    if (this.#record.stuck === undefined && !this.#hasStopBarrier) return;
+    this.#record = withoutStop(this.#record);
     this.#change({});
   }
 
   fail(failure: StoredError): void {
-    this.#change({ failure });
+    this.#change({ failure, hasUndoStarts: true });
   }
 
   cancel(failure: StoredError): void {
-    this.#change({ failure, isCancelled: true });
+    this.#change({ failure, hasUndoStarts: true, isCancelled: true });
+  }
+
+  releaseUndos(): void {
+    this.#change({ areUndosReleased: true });
   }
 
   /** The run stays with this version of its flow. */
   bindVersion(flowVersion: number): void {
     this.#change({ flowVersion });
-  }
-
-  markStrict(): void {
-    this.#change({ isStrict: true });
   }
 
   startClock(clockAt: number): void {
@@ -342,6 +351,18 @@ export class Journal {
 
   #change(fields: Partial<RunRecord>): void {
     this.#record = { ...this.#record, ...fields };
+    const barrier = this.key + STOP_BARRIER_PART;
+    // A mismatch may take the place of a stop that still applies, so the barrier outlasts that.
+    const needsBarrier =
+      (this.#hasStopBarrier && this.#record.stuck !== undefined) || needsStopBarrier(this.#record, this.entries);
+    if (needsBarrier && !this.#hasStopBarrier) {
+      this.#consumed.delete(barrier);
+      this.#unwritten.set(barrier, STOP_BARRIER_TEXT);
+    } else if (!needsBarrier && this.#hasStopBarrier) {
+      this.#unwritten.delete(barrier);
+      this.#consumed.add(barrier);
+    }
+    this.#hasStopBarrier = needsBarrier;
     this.#unwritten.set(this.key, JSON.stringify(this.#record));
   }
 
@@ -512,27 +533,38 @@ export class Journal {
     return ++this.#lastStarted;
   }
 
-  /** Throws ERR_TOO_LARGE if a new result would exceed the limit of the run. */
+  /**
+   * Takes room for the result of a step as soon as the step has succeeded, so that the result can
+   * no longer be refused later. Throws ERR_TOO_LARGE.
+   */
+  reserve(name: string, bytes: number): void {
+    this.#checkRoom(bytes);
+    this.#reserved.set(name, bytes);
+  }
+
+  #checkRoom(bytes: number): void {
+    let total = this.#bytes + bytes;
+    for (const reserved of this.#reserved.values()) total += reserved;
+    if (total <= MAX_RUN_BYTES) return;
+    const message = 'the run has more than 1 MiB of input and results: continue with run.continueAsNew(state)';
+    throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_RUN_BYTES } });
+  }
+
+  /**
+   * Throws ERR_TOO_LARGE if the new result of a wait or child would exceed the limit of the run.
+   */
   set(name: string, given: JournalEntry): void {
     const writes = this.#writes?.get(name);
     const before = this.entries.get(name);
-    let entry = writes === undefined ? given : { ...given, ...writes };
+    let entry = writes === undefined ? given : ({ ...given, ...writes } as EffectEntry);
     if (before?.waitsForReplay === true)
       entry = { ...entry, waitsForReplay: entry.order === undefined ? (entry.waitsForReplay ?? true) : undefined };
     const value = JSON.stringify(entry);
     const bytes = bytesOf(value) - uncountedBytes(entry) - (this.#sizes.get(name) ?? 0);
-    // Entries without a result are small, and an error must always have room. An undo stores its
-    // step again, with the same result.
-    const isNewResult =
-      (entry.result !== undefined && before?.result === undefined) ||
-      (entry.late !== undefined && before?.late === undefined);
-    if (isNewResult && this.#bytes + bytes > MAX_RUN_BYTES) {
-      throw new KvorumError(
-        'ERR_TOO_LARGE',
-        'the run has more than 1 MiB of input and results: continue with run.continueAsNew(state)',
-        { details: { limit: MAX_RUN_BYTES } },
-      );
-    }
+    const isStep = entry.type === 'step' || entry.type === 'tx';
+    if (isStep && (entry.order ?? entry.late) !== undefined) this.#reserved.delete(name);
+    // Entries without a result are small, and an error must always have room.
+    else if (!isStep && entry.result !== undefined && before?.result === undefined) this.#checkRoom(bytes);
     this.#resize(name, bytes);
     this.#notice(entry);
     this.#noteAwaited(name, entry);
@@ -739,6 +771,7 @@ export class Journal {
 
   #loadChildKey(part: string, value: string): void {
     if (part === BARRIER_PART) this.#hasBarrier = true;
+    else if (part === STOP_BARRIER_PART) this.#hasStopBarrier = true;
     else if (part.startsWith(SIGNAL_PART)) this.signals.add(part.slice(SIGNAL_PART.length));
     else if (part === END_PART) {
       const end = JSON.parse(value) as FinishedRun;
@@ -762,7 +795,7 @@ export class Journal {
   #takeMessages(entries: readonly Entry[], older: readonly Message[] = []): void {
     const prefix = `${this.key}m/`;
     const messages = entries
-      .filter(({ key }) => key.startsWith(prefix) && key !== this.key + BARRIER_PART)
+      .filter(({ key }) => key.startsWith(prefix) && !key.startsWith(this.key + BARRIER_PART))
       .toSorted((a, b) => a.createRevision - b.createRevision)
       .map(({ key, value, lease, createRevision }) => ({
         ...(JSON.parse(value) as StoredMessage),

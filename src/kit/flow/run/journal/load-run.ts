@@ -22,11 +22,8 @@ export interface LoadedRun {
   readonly messagesRead: MessagesRead;
   /** No step of the run can have begun before the read. */
   readonly isFirst: boolean;
-  /**
-   * The first attempts of this exact run repeat nothing, although it is not `isFirst`. Its journal
-   * says "not begun", and the cluster was never restored, so that holds even without copies.
-   */
-  readonly isUnbegun?: boolean;
+  /** A restore without copies may have erased that a step has begun. */
+  readonly mayLackSteps?: boolean;
   /** The run is older than this owner, or its start may be a repetition. */
   readonly mayBeRestored: boolean;
   /** End that the database or the journal has recorded for the run. */
@@ -85,7 +82,7 @@ async function lookUp(
   { flow, id }: Resident,
   journal: Journal,
   trustedAfter: number,
-): Promise<Pick<LoadedRun, 'isFirst' | 'isUnbegun' | 'mayBeRestored' | 'recorded'> | null> {
+): Promise<Pick<LoadedRun, 'isFirst' | 'mayLackSteps' | 'mayBeRestored' | 'recorded'> | null> {
   const { history, stopping } = owner;
   const name = { flow: flow.name, id };
   const isOwn = owner.isFirst({ flow, id, journal });
@@ -102,10 +99,10 @@ async function lookUp(
   else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
   const isNew = recorded === null && history !== null && !flow.isLoop;
   const earlier = isNew ? await history.finishedIds.endOf(name, journal, stopping) : null;
-  const mayBeUnbegun = !isFirst && flow.strict === 'exact' && isUnbegun(journal);
+  const mayBeErased = !isOwn && journal.createRevision <= trustedAfter;
   return {
     isFirst,
-    isUnbegun: mayBeUnbegun && (await hasBegunEmpty(owner)),
+    mayLackSteps: mayBeErased && !(await hasBegunEmpty(owner)),
     mayBeRestored,
     recorded: recorded ?? earlier ?? journal.end,
   };

@@ -22,7 +22,9 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { StepWrite } from '../../../calls/step-scope.ts';
-import { lossReason, type JournalEntry, type LostWrite, type RunWrite } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
+import type { RunWrite } from '../../records.ts';
+import type { LostWritesStop } from '../../stop/run-stop.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import type { Replay } from '../replay/replay.ts';
@@ -37,6 +39,8 @@ interface HeldRun extends Pick<FailedRun, 'attempt' | 'journal' | 'save'> {
 
 /** Longest description of the outcome of a repetition, in characters. */
 const MAX_PROBLEM = 200;
+/** Number of writes that a stop names. */
+const MAX_NAMED = 5;
 
 export class LostWrites implements LossFacts {
   /** The end of the run is recorded, so its function is not called. */
@@ -51,17 +55,31 @@ export class LostWrites implements LossFacts {
     this.hasEnded = hasEnded;
   }
 
-  get reason(): string | null {
+  get stop(): LostWritesStop | null {
     const { hasEnded, canRetry } = this;
-    const { entries } = this.#run.journal;
-    const marked = this.#marked.map((write): LostWrite => {
-      const entry = hasEnded || write.isCarried === true ? undefined : entries.get(write.step);
-      if (entry === undefined) return write;
-      if (this.skipsUndo(write.step)) return { ...write, sequel: 'skipped undo' };
-      if (entry.undo === 'done') return { ...write, sequel: 'past undo' };
-      return entry.order === undefined ? { ...write, sequel: 'next attempt' } : write;
-    });
-    return marked.length === 0 ? null : lossReason(marked, { hasEnded, canRetry });
+    const marked = this.#marked.map((write) => ({ ...write, sequel: this.#sequelOf(write) }));
+    if (marked.length === 0) return null;
+    const open = marked.filter(({ sequel }) => sequel === 'next attempt');
+    const caveats = new Set<LostWritesStop['caveats'][number]>(marked.flatMap(({ sequel }) => sequel ?? []));
+    if (open.some(({ onceHashes }) => onceHashes === undefined)) caveats.add('starts');
+    const writes = marked.slice(0, MAX_NAMED).map(({ step, isUndo, isCarried, problem, sequel }) => ({
+      step: decodeURIComponent(step),
+      ...(isUndo && { isUndo }),
+      ...(isCarried && { isCarried }),
+      ...(sequel === 'next attempt' && { isOpen: true }),
+      ...(problem !== undefined && { problem }),
+    }));
+    const areAllOpen = open.length === marked.length;
+    return { kind: 'lostWrites', writes, count: marked.length, caveats: [...caveats], areAllOpen, hasEnded, canRetry };
+  }
+
+  /** Returns what else changes the keys of the write's step, or has changed them. */
+  #sequelOf({ step, isCarried }: RunWrite): 'skipped undo' | 'past undo' | 'next attempt' | null {
+    const entry = this.hasEnded || isCarried === true ? undefined : this.#run.journal.entries.get(step);
+    if (entry === undefined) return null;
+    if (this.skipsUndo(step)) return 'skipped undo';
+    if (entry.undo === 'done') return 'past undo';
+    return entry.order === undefined ? 'next attempt' : null;
   }
 
   get isRepeating(): boolean {
@@ -102,7 +120,7 @@ export class LostWrites implements LossFacts {
     this.#isRetried = true;
     for (const write of this.#marked) {
       if (write.isUndo !== true || !this.#isRepeatable(write)) continue;
-      const { undoEnd: _, ...entry } = journal.entries.get(write.step)!;
+      const { undoAt: _start, undoEnd: _end, undoEvidence: _evidence, ...entry } = journal.step(write.step)!;
       // An undo that had not ended may still have to make further transactions.
       const lostUndoHashes = entry.undo === 'done' ? write.onceHashes : entry.lostUndoHashes;
       journal.set(write.step, { ...entry, undo: 'open', lostUndoHashes });
@@ -119,7 +137,7 @@ export class LostWrites implements LossFacts {
   async repeat(name: string, { work, limits }: DeclaredStep): Promise<boolean> {
     const run = this.#run;
     const { journal } = run;
-    const fields = journal.entries.get(name)!;
+    const fields = journal.step(name)!;
     this.#repetitions++;
     const outcome = await run.attempt(name, work, {
       purpose: 'repetition',
@@ -130,7 +148,7 @@ export class LostWrites implements LossFacts {
     });
     const problem = outcome === null ? '' : problemOf(fields, outcome);
     if (outcome !== null && !run.hasLeft) {
-      const { hangsSince: _, ...entry } = journal.entries.get(name)!;
+      const { hangsSince: _, ...entry } = journal.step(name)!;
       journal.set(name, entry);
       const kept = { ...repeatedWrite(fields, outcome), problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
       journal.setWrite({ ...(problem === null ? outcome.write! : kept), step: name });
@@ -155,9 +173,9 @@ export class LostWrites implements LossFacts {
       // has no record of `once`, so a retry could make it twice.
       journal.setWrite({ ...write, revision: Math.min(write.revision, revision), onceHashes: undefined });
     }
-    const { reason } = this;
-    if (reason === null) journal.resume();
-    else journal.hold(reason);
+    const { stop } = this;
+    if (stop === null) journal.resume();
+    else journal.stop(stop);
     return marked.length > 0;
   }
 }

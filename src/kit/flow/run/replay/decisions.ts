@@ -4,12 +4,12 @@ import { randomId } from '../../../../base/random-id.ts';
 import { missing, modRevision, type Client } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
-import { haltOf, type RunDecisions, type RunRecord } from '../../records.ts';
+import type { RunDecisions, RunRecord } from '../../records.ts';
 import { putJson } from '../../repair/repair-calls.ts';
 import { requestsKey } from '../../repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from '../../requests.ts';
+import { haltOf } from '../../stop/stored-stop.ts';
 import { decisionsKey, Journal } from '../journal/journal.ts';
-import { NO_UNDO } from '../end/undo.ts';
 import { putText } from '../waits/early-messages.ts';
 
 function typeOf(name: string): string {
@@ -43,7 +43,7 @@ export async function continueRun(
     throw new KvorumError('ERR_NOT_FOUND', `${what} has finished, or never began`);
   const { run, ...fields } = JSON.parse(record.value) as RunRecord;
   const halt = haltOf(fields);
-  if (halt?.state !== 'held' && halt?.reason.startsWith(NO_UNDO) !== true) {
+  if (halt?.state !== 'held' && halt?.stop.kind !== 'missingUndo') {
     throw new KvorumError('ERR_CAS_FAILED', `${what} is not held`);
   }
   const begun = new Set(

@@ -8,11 +8,12 @@ import { KvorumError } from '../../../../errors.ts';
 import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
-import type { ExportedRun } from '../../records.ts';
+import type { ExportedRun } from '../../run-export.ts';
 import { KeptIds } from '../../loops/kept-ids.ts';
 import { ShardEnds } from '../../copies/shard-ends.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
+import { blockedStep } from '../../stop/run-stop.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
 import { Overruns } from '../attempts/attempt-timeout.ts';
 import { forever } from '../calls/call-results.ts';
@@ -33,7 +34,7 @@ export class DryRuns {
   constructor(service: string, environment: KitEnvironment) {
     const context: KitContext = {
       service,
-      environment,
+      environment: { ...environment, onDoubt: () => undefined },
       database: null,
       instance: null,
       keys: new ServiceKeys(service),
@@ -99,21 +100,14 @@ export class DryRuns {
     const journal = Journal.of(context.keys.run(flow.name, exported.id), exported);
     // No child ends here, and a failed run looks for its undos only after its children.
     for (const [name, entry] of journal.entries) {
-      // No wait ends here, so the replay has to pass an open wait with `added`, too. But an
-      // exact run is held if its code needs a wait that was open at the end of the journal.
-      const isInPlace = flow.strict === 'exact' && entry.waitsForReplay === true;
+      // No wait ends here, so the replay has to pass an open wait with `added`, too. But the
+      // run is held if its code needs a wait that was open at the end of the journal.
+      const isInPlace = entry.waitsForReplay === true;
       if (entry.isAwaited === true && !isInPlace) journal.set(name, { ...entry, isAwaited: false });
       if (entry.children === undefined || journal.record.failure === undefined) continue;
       journal.set(name, { ...entry, children: { succeeded: entry.children.count, ...entry.children } });
     }
-    let warning: string | null = null;
-    const report = (error: unknown): void => {
-      if (KvorumError.is(error) && 'sleep' in error.details) warning ??= error.message;
-    };
-    const owner: RunOwner = {
-      ...this.#owner,
-      context: Object.create(context, { report: { value: report } }) as KitContext,
-    };
+    const owner = this.#owner;
     const loaded = {
       journal,
       revision: 0,
@@ -127,20 +121,19 @@ export class DryRuns {
     run.begin(loaded);
     const isReplaying = (): boolean => {
       const { phase } = run.machine;
-      // A wait with `added: 'run'` does not end here.
+      // An added step that waits for an operator does not end here. Nor does an added wait.
+      if (blockedStep(journal.halt?.stop) !== null && run.hasOpenStep) return false;
       if (phase === 'replaying') return !run.replay.isComplete && !run.hasOpenWait;
       return phase === 'draining' && !run.hasOpenStep && !run.hasOpenChildren;
     };
     do await sleep(context.environment, LOOK_MS);
     while (isReplaying());
     run.leave();
-    // An owner would replay the run again. Each failed trial excludes some skips, so this ends.
-    const { failedTrials } = run.replay.correction ?? {};
-    if (failedTrials !== undefined)
-      return await this.verdict(flow, { ...exported, record: { ...exported.record, ...failedTrials } });
-    if (journal.halt !== null) return steps.explain(journal.halt.reason);
+    // A step that was under way during the export looks like one whose owner has crashed.
+    const { halt } = journal;
+    if (halt !== null && halt.stop.kind !== 'unknownOutcome') return steps.explain(halt.reason, run.replay.hasThrown);
     const [older] = [...run.replay.positions.olderUnasked].map(decodeURIComponent);
-    if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return warning;
+    if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return null;
     return (
       `the run would execute ${steps.next}, and the code has not asked for ${older}. An older version has stored ` +
       `${older}, so the run is not held. Declare was, or removed: ['${older}'], also if another step calls ${older}`
@@ -166,11 +159,11 @@ class DrySteps {
       (run, input) =>
         work(this.#handleOf(run), input);
     const earlier = new Map([...flow.earlier].map(([version, work]) => [version, dry(work)]));
-    return { ...flow, work: dry(flow.work), earlier, reportedSleeps: new Set() };
+    return { ...flow, work: dry(flow.work), earlier };
   }
 
-  explain(reason: string): string {
-    if (this.#omitted === null || !/^the code (?:throws|has a bug)/u.test(reason)) return reason;
+  explain(reason: string, hasThrown: boolean): string {
+    if (this.#omitted === null || !hasThrown) return reason;
     return `the replay cannot be checked without the result of ${this.#omitted}: ${reason}`;
   }
 

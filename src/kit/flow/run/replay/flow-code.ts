@@ -1,4 +1,7 @@
-/** Selects the function of a flow for a run. A run stays with the version that has begun it. */
+/**
+ * Selects the function of a flow for a run. An input goes only to the version that it was made for.
+ */
+import { isUseOfLostPart } from '../../../placeholders.ts';
 import type { FlowFunction } from '../../types.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { DeclaredFlow } from '../run-types.ts';
@@ -17,8 +20,7 @@ export interface FlowCode {
 export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst: boolean): FlowCode {
   const { flowVersion, askedVersion: startVersion = record.startVersion ?? 0, failure } = record;
   const hasBegun = entries.size > 0 || failure !== undefined;
-  const isDeclared = startVersion === flow.version || flow.earlier.has(startVersion);
-  const forNewRun = isDeclared ? startVersion : !isFirst && flow.earlier.has(1) ? 1 : flow.version;
+  const forNewRun = startVersion !== 0 ? startVersion : !isFirst && flow.earlier.has(1) ? 1 : flow.version;
   const version = flowVersion ?? (hasBegun ? 1 : forNewRun);
   if (version === flow.version) return flow;
   return { version, work: flow.earlier.get(version) ?? null, removed: [] };
@@ -31,12 +33,15 @@ export function isUnbegun({ record, entries }: Journal): boolean {
 }
 
 export function missingVersion(version: number): string {
-  return `version ${version} of the flow has begun the run, and the code lacks it. Declare earlier: { ${version}: FUNCTION }`;
+  return `the run needs version ${version} of the flow, and the code lacks it. Deploy that version, or declare earlier: { ${version}: FUNCTION }`;
 }
 
 /**
- * Whether JavaScript itself throws such errors. The stored error of a step has none of these types.
+ * Whether JavaScript itself throws such errors, or the function has used a value that JSON has
+ * dropped, such as a `Set`. The stored error of a step is neither.
  */
-export function isBug(error: unknown): error is Error {
-  return [TypeError, ReferenceError, RangeError, SyntaxError].some((type) => error instanceof type);
+export function isBug(error: unknown): boolean {
+  return (
+    [TypeError, ReferenceError, RangeError, SyntaxError].some((type) => error instanceof type) || isUseOfLostPart(error)
+  );
 }

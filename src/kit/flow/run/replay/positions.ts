@@ -8,10 +8,11 @@
  *
  * Calls with `added`, calls inside of a step, and calls that the code declares as `removed` are no
  * positions. Neither are some entries of early releases, because an upgrade must hold no run.
- * But in an exact run, an added call is a position once later results may depend on it.
+ * But an added call is a position once later results may depend on it.
  */
 import { isOpenWait } from '../../record/describe-run.ts';
-import type { JournalEntry, StoredMessage } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
+import type { StoredMessage } from '../../records.ts';
 import { isElapsed, isWaitName, kindOf } from './wait-names.ts';
 
 export type NamedEntry = readonly [name: string, entry: JournalEntry];

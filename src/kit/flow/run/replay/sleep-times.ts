@@ -1,7 +1,7 @@
 /** Compares the time for which the code sleeps with the time of a sleep in the journal. */
 import { durationMs } from '../../../../base/duration-option.ts';
 import type { Duration } from '../../../../client/index.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
 
 export interface SleepTime {
   readonly ms: number;

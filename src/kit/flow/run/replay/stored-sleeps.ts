@@ -8,9 +8,9 @@
  *
  * So a sleep is known by the newest result that the function had when the sleep began. The replay
  * stops after that result, and gives the sleep to the first waiting call with the same duration or
- * deadline. An exact run without such a call is held. Other runs go on with sleep-guesses.ts.
+ * deadline. Without such a call, the run is held.
  */
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
 import type { NamedEntry } from './positions.ts';
 import { isSame, SleepIndex, storedTime, type SleepTime } from './sleep-times.ts';
 import { isElapsed, isNumberedSleep, isWaitName } from './wait-names.ts';
@@ -26,11 +26,9 @@ export interface SleepMatch {
   readonly call: SleepCall;
   /** Name of the sleep in the journal, such as `sleep/2`. */
   readonly storedAs: string;
-  /** Null unless the match is a guess. Then the call's duration counts from this time. */
-  readonly guessedFrom: number | null;
 }
 
-export interface StoredSleep extends SleepTime {
+interface StoredSleep extends SleepTime {
   readonly name: string;
   readonly entry: JournalEntry;
   /** Order of the newest result when the sleep began: its point in the history of the run. */
@@ -56,14 +54,12 @@ export class StoredSleeps {
   readonly #index = new SleepIndex<StoredSleep>();
   /** Deferred calls of `run.sleep` that have no stored sleep yet. */
   readonly waiting = new Set<SleepCall>();
-  readonly entries: readonly NamedEntry[];
   readonly #isUnasked: (name: string) => boolean;
 
   /** `isUnasked`: the name is that of a position for which the function has not asked. */
   constructor(entries: readonly NamedEntry[], isUnasked: (name: string) => boolean) {
-    this.entries = entries;
     this.#isUnasked = isUnasked;
-    const waits = groupBy(
+    const waits = Map.groupBy(
       entries.filter(([name]) => isWaitName(name) && !isNumberedSleep(name) && isUnasked(name)),
       ([, { after }]) => after ?? -1,
     );
@@ -88,22 +84,20 @@ export class StoredSleeps {
 
   /**
    * The function has got all results before `nextOrder`, so the replay has come to the sleeps that
-   * began until then. Returns whether there are new ones.
+   * began until then.
    */
-  arrive(nextOrder: number): boolean {
-    const before = this.here.size;
+  arrive(nextOrder: number): void {
     for (const sleep of this.ahead) {
       if (sleep.beganAfter >= nextOrder) break;
       this.ahead.delete(sleep);
       this.here.add(sleep);
     }
-    return this.here.size > before;
   }
 
-  /** Lets the replay move past the sleeps that the function has left out; with `all`, past any. */
-  goOn(now: number, all: boolean): void {
+  /** Lets the replay move past the sleeps that the function has left out. */
+  goOn(now: number): void {
     for (const sleep of this.here) {
-      if (!all && !this.isLeftOut(sleep, now)) continue;
+      if (!this.isLeftOut(sleep, now)) continue;
       this.here.delete(sleep);
       this.behind.add(sleep);
     }
@@ -176,7 +170,7 @@ export class StoredSleeps {
       const sleep = arrived.find(call, (each) => !this.isPast(call, each, now));
       if (sleep === undefined) return [];
       arrived.delete(sleep);
-      return { call, storedAs: sleep.name, guessedFrom: null };
+      return { call, storedAs: sleep.name };
     });
   }
 
@@ -201,26 +195,8 @@ export class StoredSleeps {
   isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
     return call.reached > sleep.beganAfter && this.mayBeLeftOut(sleep, now);
   }
-
-  /**
-   * Whether a sleep with the call's duration or deadline lies further ahead. The call is then
-   * probably early, because a promise of its branch was faster than before.
-   */
-  hasSleepAhead(call: SleepCall): boolean {
-    return this.#index.find(call, (sleep) => this.ahead.has(sleep)) !== undefined;
-  }
 }
 
-export function first<T>(set: ReadonlySet<T>): T | undefined {
+function first<T>(set: ReadonlySet<T>): T | undefined {
   return set.values().next().value;
-}
-
-export function groupBy<T, Key>(items: readonly T[], keyOf: (item: T) => Key): Map<Key, T[]> {
-  const groups = new Map<Key, T[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item)) ?? [];
-    groups.set(keyOf(item), group);
-    group.push(item);
-  }
-  return groups;
 }

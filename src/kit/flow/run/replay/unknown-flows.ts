@@ -6,7 +6,8 @@ import { isTransient } from '../../../../base/retry.ts';
 import { modRevision, put } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
-import { HELD, type RunRecord } from '../../records.ts';
+import type { RunRecord } from '../../records.ts';
+import { stopFields } from '../../stop/stored-stop.ts';
 import type { ActiveRun } from '../run-gauges.ts';
 import type { RunOwner } from '../run-types.ts';
 import { REPLAY_MS } from './replay.ts';
@@ -67,8 +68,11 @@ export class UnknownFlows {
       this.#runs.delete(key);
       return;
     }
-    const stuck = `${HELD}the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
-    const value = JSON.stringify({ ...(JSON.parse(entry.value) as RunRecord), stuck } satisfies RunRecord);
+    const problem = `the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
+    const value = JSON.stringify({
+      ...(JSON.parse(entry.value) as RunRecord),
+      ...stopFields({ kind: 'mismatch', problem }),
+    } satisfies RunRecord);
     const guards = [ownedShard(shard), modRevision(key).is(entry.modRevision)];
     run.isStuck =
       value === entry.value ||

@@ -7,7 +7,7 @@
  */
 import type { Duration } from '../../../../client/index.ts';
 import { joined } from '../../../keys.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
 
 export interface WaitIdentity {
   /** Null for a sleep. */

@@ -10,7 +10,7 @@
  * Invariant: a step without an entry has begun after all messages that this version has taken. It
  * holds across owners because the journal names each step before its first attempt.
  */
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry, StepEntry } from '../../journal-entry.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { Positions } from '../replay/positions.ts';
 
@@ -42,14 +42,14 @@ export class MessageCounts {
   }
 
   /** Called before the journal gets a message, so that no commit has it without these entries. */
-  beforeMessage(openSteps: ReadonlyMap<string, JournalEntry>): void {
+  beforeMessage(openSteps: ReadonlyMap<string, StepEntry>): void {
     this.#floor = this.#journal.messageIds.length + 1;
     this.#received = this.#floor;
     for (const [name, fields] of openSteps) this.keep(name, fields);
   }
 
   /** Stores the number of a step that begins, if a replay would find a higher number. */
-  keep(name: string, fields: JournalEntry): void {
+  keep(name: string, fields: StepEntry): void {
     if ((fields.messages ?? 0) < this.#floor && !this.#journal.entries.has(name)) this.#journal.set(name, fields);
   }
 }

@@ -1,56 +1,55 @@
 /** OpenStep is a step from its permission to its entry. It keeps what the attempts have found. */
-import { currentContext } from '../../../calls/call-context.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { StepEntry } from '../../journal-entry.ts';
+import { storedError, withUnknownOutcome } from '../../stored-error.ts';
 import type { AttemptOptions, StepOutcome } from '../attempts/attempt-types.ts';
 import type { CallingRun } from '../calls/run-calls.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';
 import type { DeclaredStep, RunOwner } from '../run-types.ts';
-import { StepGuard } from './step-guard.ts';
-import { failedEntry, riskOf, undoFields, type StepRisk } from './step-rules.ts';
+import { startOfStep, type StepGuard } from './step-guard.ts';
+import { DEFAULT_ATTEMPTS, storedEvidence } from './step-rules.ts';
 
 /** A call of a step for which the journal has no result. */
 export interface NewStep {
   readonly call: IdentifiedCall;
-  readonly type: 'step' | 'tx';
   readonly declared: DeclaredStep;
   /** Entry that an earlier owner has left. */
-  readonly stored: JournalEntry | undefined;
+  readonly stored: StepEntry | undefined;
   /** Fields that each entry of the step has. */
-  readonly fields: JournalEntry;
+  readonly fields: StepEntry;
   /** The function of another step may be the caller. */
   readonly isInner: boolean;
 }
 
 export class OpenStep {
   readonly name: string;
-  readonly risk: StepRisk;
-  readonly guard: StepGuard | undefined;
+  readonly guard: StepGuard;
   readonly #owner: Pick<RunOwner, 'context' | 'shard'>;
   readonly #run: CallingRun;
   readonly #step: NewStep;
   /** Both are set by `start`. `#started`: place of the step in the order of the undos. */
   #started = 0;
-  #at = 0;
+  #at: number;
   #failures: number;
 
-  constructor(owner: Pick<RunOwner, 'context' | 'shard'>, run: CallingRun, step: NewStep) {
-    const { call, type, declared, stored } = step;
-    this.name = call.name;
+  /** `isLeftOpen`: an earlier owner may have been lost during an attempt. */
+  constructor(owner: Pick<RunOwner, 'context' | 'shard'>, run: CallingRun, step: NewStep, isLeftOpen: boolean) {
+    const { call, declared, stored } = step;
+    const { name } = call;
+    this.name = name;
     this.#owner = owner;
     this.#run = run;
     this.#step = step;
     this.#failures = stored?.attempts ?? 0;
-    this.risk = riskOf({
-      type,
-      hasUndo: declared.undo !== undefined,
-      isIrreversible: declared.isIrreversible === true,
-      wasInDoubt: stored?.isInDoubt === true,
-      isStrict: run.isStrict,
-      isExact: run.isExact,
+    this.#at = stored?.at ?? run.now();
+    let startedAt: number | undefined;
+    this.guard = run.guards.add({
+      name,
+      of: 'step',
+      rules: declared.rules,
+      evidence: storedEvidence(stored, isLeftOpen),
+      startedAt: () => (startedAt ??= startOfStep(run.journal, name, this.#at)),
+      isInDoubt: stored?.isInDoubt === true,
     });
-    if (this.risk.guard === null) return;
-    const outer = run.repairs.attemptWith(currentContext().idempotencyKey);
-    this.guard = new StepGuard(this.risk.guard, run, this.name, declared, outer);
   }
 
   /** The commit before the step has ended. */
@@ -59,31 +58,49 @@ export class OpenStep {
     this.#at = this.#step.stored?.at ?? this.#run.now();
   }
 
-  optionsOf(isRepetition: boolean, onTimeout: NonNullable<AttemptOptions['onTimeout']>): AttemptOptions {
+  optionsOf(onTimeout: NonNullable<AttemptOptions['onTimeout']>): AttemptOptions {
     const { declared, stored, fields, isInner } = this.#step;
+    const { attempts, retryForMs } = declared.rules;
     const { journal, flow } = this.#run;
     const earlier = stored?.attempts ?? 0;
     return {
       purpose: 'step',
-      attempts: declared.attempts,
+      attempts: attempts ?? (retryForMs === undefined ? DEFAULT_ATTEMPTS : Infinity),
       limits: declared.limits,
       progress: stored,
       guard: this.guard,
       fields,
-      isRepetition,
       isInner,
       onTimeout,
-      onFailure: ({ isAttempt, attempts }) => {
-        this.#failures = earlier + attempts;
+      onFailure: ({ isAttempt, attempts: failed }) => {
+        this.#failures = earlier + failed;
         if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: flow.name, result: 'failed' });
       },
-      storeFailure: ({ attempts, error, progress }) => {
-        // A cancel may have set these fields, or needs them.
-        const { undo, started = 0, hasChild } = journal.entries.get(this.name) ?? {};
-        const kept = { ...(undo !== undefined && { undo, started }), ...(hasChild && { hasChild }) };
-        journal.set(this.name, { ...kept, ...fields, ...progress, at: this.#at, attempts: earlier + attempts, error });
+      storeFailure: ({ error, progress }) => this.#store({ ...progress, attempts: this.#failures, error }),
+      onPause: () => {
+        if (!this.#run.hasLeft) this.#store({ ...journal.step(this.name), isPaused: true });
       },
     };
+  }
+
+  /** Replaces the entry of the open step. */
+  #store(progress: Partial<StepEntry>): void {
+    const { journal } = this.#run;
+    // A cancel may have set these fields, or needs them.
+    const { undo, started, isUnresolved, isIrreversible, hasChild } = journal.step(this.name) ?? {};
+    const { hasUsedKey: _key, keylessAttempts: _count, hasLostResponse: _lost, isInDoubt: _doubt, ...rest } = progress;
+    journal.set(this.name, {
+      ...(undo !== undefined && { undo }),
+      ...(started !== undefined && { started }),
+      ...(isUnresolved && { isUnresolved }),
+      ...(isIrreversible && { isIrreversible }),
+      ...(hasChild && { hasChild }),
+      ...this.#step.fields,
+      ...rest,
+      at: this.#at,
+      ...this.guard.evidence,
+      ...(this.guard.isInDoubt && { isInDoubt: true }),
+    });
   }
 
   /** Other code may continue the run, and must not begin the step under another name. */
@@ -92,20 +109,14 @@ export class OpenStep {
     if (!journal.entries.has(this.name)) journal.set(this.name, { ...this.#step.fields, at: this.#at });
   }
 
-  /** Returns the entry without its result or error. `end`: time of the outcome. */
-  entryOf(outcome: StepOutcome, end: number, isInDoubt: boolean): JournalEntry {
-    const { call, declared, fields, isInner } = this.#step;
-    const { journal, replay } = this.#run;
-    const doubt = this.guard?.ofOutcome;
-    const undo = undoFields(this.risk, outcome, {
-      isRolledBack: declared.isRolledBack?.() === true,
-      isAnswered:
-        doubt?.isInDoubt === true && 'value' in outcome && outcome.onRecorded !== undefined && doubt.isExpired,
-      keyUse: doubt?.keyUse,
-      isInDoubt,
-      hasChild: journal.entries.get(this.name)?.hasChild === true,
-    });
-    return {
+  /**
+   * Puts the outcome into the journal. `end`: its time. `isWithheld`: the run was cancelled. The
+   * function then still gets a result, since its undos may depend on it, but no error.
+   */
+  record(outcome: StepOutcome, end: number, isWithheld: boolean): StepEntry {
+    const { call, fields, isInner } = this.#step;
+    const { journal, replay, flow } = this.#run;
+    const entry: StepEntry = {
       ...fields,
       order: journal.nextOrder(),
       ...(call.added !== undefined && !isInner && replay.placeOf(journal.lastOrder)),
@@ -114,28 +125,43 @@ export class OpenStep {
       end,
       started: this.#started,
       ...(this.#failures > 0 && { attempts: this.#failures }),
-      ...undo,
+      ...this.#effectOf(outcome),
+      ...('value' in outcome ? outcome.value : this.#errorOf(outcome, isWithheld)),
+    };
+    this.#owner.shard.countWork();
+    if ('value' in outcome) this.#owner.context.metrics.steps.inc({ flow: flow.name, result: 'completed' });
+    journal.set(this.name, entry);
+    this.guard.end();
+    outcome.onSettled?.();
+    return entry;
+  }
+
+  /** Returns the fields that an undo, a repetition or a restart needs. */
+  #effectOf(outcome: StepOutcome): Partial<StepEntry> {
+    const { declared, fields } = this.#step;
+    const { isKnown, hasUsedKey } = outcome;
+    const hasSucceeded = 'value' in outcome;
+    const hasUndo = declared.undo !== undefined && (hasSucceeded || declared.isRolledBack?.() !== true);
+    // The database knows the outcome of a transaction.
+    const isOpen = !isKnown && fields.type === 'step' && (hasSucceeded ? hasUndo : this.guard.isUnknown);
+    const hasChild = this.#run.journal.step(this.name)?.hasChild;
+    const { evidence } = this.guard;
+    // An attempt that has succeeded or hangs is not in the evidence, and a repetition may follow.
+    const isKeyless = hasSucceeded && hasUsedKey !== true && evidence.hasUsedKey !== true;
+    return {
+      ...(hasUndo ? { undo: isOpen ? 'unknown' : 'open' } : isOpen && { isUnresolved: true }),
+      ...(declared.isIrreversible === true && (hasSucceeded || isOpen) && { isIrreversible: true }),
+      ...(isOpen && { ...(isKeyless && { keylessAttempts: 1 }), ...evidence, ...(hasChild && { hasChild }) }),
+      ...(hasUsedKey === true && declared.rules.effect !== 'none' && { hasUsedKey }),
     };
   }
 
-  /** Puts the outcome into the journal, or the reason why it cannot be stored: the `cause`. */
-  record(fields: JournalEntry, outcome: StepOutcome, isCancelled: boolean): { entry: JournalEntry; cause?: unknown } {
-    const { journal, flow } = this.#run;
-    this.#owner.shard.countWork();
-    let cause: unknown;
-    if ('error' in outcome) cause = outcome.error;
-    else {
-      this.#owner.context.metrics.steps.inc({ flow: flow.name, result: 'completed' });
-      try {
-        const entry = { ...fields, ...outcome.value };
-        journal.set(this.name, entry);
-        return { entry };
-      } catch (error) {
-        cause = error;
-      }
-    }
-    const entry = failedEntry(fields, outcome, cause, isCancelled);
-    journal.set(this.name, entry);
-    return { entry, cause };
+  #errorOf(outcome: StepOutcome & { readonly error: unknown }, isWithheld: boolean): Partial<StepEntry> {
+    const error = storedError(outcome.error);
+    return {
+      error: this.#step.fields.type === 'tx' || outcome.isKnown ? error : withUnknownOutcome(error),
+      ...(outcome.isExhausted === true && { isExhausted: true }),
+      ...(isWithheld && { isWithheld }),
+    };
   }
 }

@@ -16,40 +16,38 @@
  * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
  * helpers are synchronous.
  */
-import type { JournalEntry } from '../../records.ts';
-import { storedError } from '../../stored-error.ts';
+import type { JournalEntry, StepEntry } from '../../journal-entry.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import { forever, otherType } from '../calls/call-results.ts';
 import type { CallingRun, RunCalls } from '../calls/run-calls.ts';
+import { adoptIrreversible } from '../end/point-of-no-return.ts';
+import { unresolvedFields } from '../end/undo.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';
 import type { DeclaredStep, RunOwner } from '../run-types.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
 import { MessageCounts } from './message-counts.ts';
 import { OpenStep, type NewStep } from './open-step.ts';
-import { isStuckInDoubt, type StepGuard } from './step-guard.ts';
-import { keyFields, type KeyFields } from './step-key.ts';
-import { endOf } from './step-rules.ts';
-import { DoubtedErrors } from './uncaught-doubts.ts';
+import { keyFields } from './step-key.ts';
+import { isUnknown, storedEvidence } from './step-rules.ts';
+import { StepErrors } from './uncaught-errors.ts';
 
-type StepOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'distrust'>;
+type StepOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping'>;
 type StepWaits = Pick<RunWaits, 'races' | 'hasDueTimer' | 'dropOf'>;
 
 export class RunSteps {
   /** Steps that the function has called. */
   readonly declared = new Map<string, DeclaredStep>();
-  readonly doubtedErrors = new DoubtedErrors();
+  readonly errors = new StepErrors();
   readonly #owner: StepOwner;
   readonly #run: CallingRun;
   readonly #journal: Journal;
   readonly #calls: RunCalls;
   readonly #waits: StepWaits;
   /** Steps whose result is not in the journal yet, with the fields of their entries. */
-  readonly #open = new Map<string, JournalEntry>();
+  readonly #open = new Map<string, StepEntry>();
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
-  readonly #uncertain = new Map<string, JournalEntry>();
-  /** Of the steps without an outcome. */
-  readonly #guards = new Set<StepGuard>();
+  readonly #uncertain = new Map<string, StepEntry>();
   #isInterrupted = false;
   /** Set by `start`. */
   #messages!: MessageCounts;
@@ -84,7 +82,7 @@ export class RunSteps {
     if (!calls.claim(name, given)) return forever();
     const stored = this.#journal.entries.get(name);
     const misuse = this.#declare(name, type, declared, stored);
-    if (misuse !== null) return run.stick(misuse).then(forever);
+    if (misuse !== null) return run.stick({ kind: 'other', problem: misuse }).then(forever);
 
     // Answer it from the journal.
     if (run.lostWrites?.isDue(name) === true && !(await run.lostWrites.repeat(name, declared))) return forever();
@@ -95,7 +93,7 @@ export class RunSteps {
     }
 
     // Get the permission.
-    const step = this.#prepare({ call, type, declared, stored }, isInAttempt);
+    const step = this.#prepare(call, type, declared, isInAttempt);
     if (step === null) return forever();
     const permission = step.isInner ? 'begin' : (calls.permit(call) ?? (await calls.defer(call)));
     if (permission === 'skip') return calls.skip(name, step.fields);
@@ -104,20 +102,13 @@ export class RunSteps {
     // Choose its guard, and store all earlier results. The step may use them, so they must survive
     // a crash: a repetition of an earlier step could return something else.
     const open = this.#begin(step);
-    const isRepetition = this.#isRepetition(name);
     const isReady = await run.saveActive();
 
     // Attempt it.
     open.start();
-    const options = open.optionsOf(isRepetition, (key, error) => this.#waits.dropOf(key, error));
+    const options = open.optionsOf((key, error) => this.#waits.dropOf(key, error));
     const outcome = isReady ? await run.attempt(name, declared.work, options) : null;
     if (outcome === null || run.hasLeft) return this.#interrupt(open);
-    const { warning, isInDoubt, isBug } = endOf(open.risk, outcome, {
-      isInner: step.isInner,
-      isGone: calls.isCancelled,
-    });
-    if (warning !== null) run.reportUnknown(name, warning);
-    if (isBug) return this.#holdOpen(open, outcome);
 
     // Record it, when its result is due.
     const end = run.now();
@@ -125,7 +116,7 @@ export class RunSteps {
     await run.whenDue(name);
     this.#waits.races.ended(name);
     calls.gotNewResult(step.fields);
-    return this.#record(step, open, outcome, open.entryOf(outcome, end, isInDoubt));
+    return this.#record(step, open, outcome, end);
   }
 
   /** Returns the reason for a halt if the journal has the name as another type of call. */
@@ -136,7 +127,8 @@ export class RunSteps {
       return isCancelled ? null : otherType(name, type, stored.type);
     }
     this.declared.set(name, step);
-    if (type === 'tx' && stored?.undo === 'unknown') {
+    if (step.isIrreversible === true) adoptIrreversible(this.#journal, name);
+    if (type === 'tx' && stored?.type === 'step' && stored.undo === 'unknown') {
       // A cancel has taken the transaction for a step, because the journal had only its name.
       const { hasShortKeys: _, ...entry } = stored;
       this.#journal.set(name, { ...entry, type: 'tx', undo: 'open' });
@@ -145,16 +137,14 @@ export class RunSteps {
   }
 
   #answer(call: IdentifiedCall, entry: JournalEntry, cause?: unknown): unknown {
-    return entry.isWithheld === true ? this.#calls.withhold(call) : this.doubtedErrors.answer(call.name, entry, cause);
+    return entry.isWithheld === true ? this.#calls.withhold(call) : this.errors.answer(call.name, entry, cause);
   }
 
   /** Returns null if the step need not even ask for its permission. */
-  #prepare(
-    { call, type, declared, stored }: Omit<NewStep, 'fields' | 'isInner'>,
-    isInAttempt: boolean,
-  ): NewStep | null {
+  #prepare(call: IdentifiedCall, type: 'step' | 'tx', declared: DeclaredStep, isInAttempt: boolean): NewStep | null {
     const { machine, replay, repairs } = this.#run;
     const { name, added } = call;
+    const stored = this.#journal.step(name);
     this.#calls.endFailedStep();
     if (machine.hasReturned && !isInAttempt && !replay.hasBegun(name)) return null;
     const isInner = this.#calls.isInStep;
@@ -165,7 +155,7 @@ export class RunSteps {
     // An owner of 0.3.0 stores no entry for an added step that it begins, but leaves a due timer.
     const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer && repairs.isCancelDue;
     if (!isInner && (replay.hasBegun(name) || mayBeLost)) this.#uncertain.set(name, fields);
-    return { call, type, declared, stored, fields, isInner };
+    return { call, declared, stored, fields, isInner };
   }
 
   get #mustStop(): boolean {
@@ -173,11 +163,15 @@ export class RunSteps {
   }
 
   /** The owner stops, and leaves a step to the next owner. */
-  #postpone(name: string, fields: JournalEntry, isInner: boolean): null {
+  #postpone(name: string, fields: StepEntry, isInner: boolean): null {
     this.#isInterrupted = true;
     // The open step may lead to the end of the function. Its replay must not end without this step.
     if (this.hasOpen && !this.#run.hasLeft && !this.#journal.entries.has(name))
-      this.#journal.set(name, { ...fields, ...(!isInner && this.#followsOf(name)) });
+      this.#journal.set(name, {
+        ...fields,
+        ...(!isInner && this.#followsOf(name)),
+        ...(!this.#isLeftOpen(name) && { isPaused: true }),
+      });
     return null;
   }
 
@@ -194,6 +188,9 @@ export class RunSteps {
   #begin(step: NewStep): OpenStep {
     const { call, fields, isInner } = step;
     const { name } = call;
+    const isLeftOpen = this.#isLeftOpen(name);
+    const { isPaused, ...resumed } = this.#journal.step(name) ?? fields;
+    if (isPaused) this.#journal.set(name, resumed);
     this.#calls.storePassed();
     const follows = isInner ? null : this.#followsOf(name);
     const entry = { ...fields, at: this.#run.now(), ...follows };
@@ -204,14 +201,11 @@ export class RunSteps {
     // Without an entry, a result names the step in `next`.
     const placed = this.#journal.entries.has(name) ? { ...step, fields: { ...fields, ...follows } } : step;
     this.#run.stepBegins();
-    const open = new OpenStep(this.#owner, this.#run, placed);
-    if (open.guard !== undefined) this.#guards.add(open.guard);
-    if (open.guard?.ofOutcome?.isInDoubt === true) open.guard.markStuck();
-    return open;
+    return new OpenStep(this.#owner, this.#run, placed, isLeftOpen);
   }
 
   /** A step keeps the place at which an earlier owner has begun it. */
-  #followsOf(name: string): Pick<JournalEntry, 'follows'> | null {
+  #followsOf(name: string): Pick<StepEntry, 'follows'> | null {
     const follows = this.#run.replay.hasBegun(name)
       ? this.#journal.entries.get(name)?.follows
       : this.#journal.lastOrder;
@@ -219,11 +213,13 @@ export class RunSteps {
   }
 
   /**
-   * An earlier owner stored all results before it began a step. But an added step can get a new
-   * result while a slower branch has not yet reached a step that the earlier owner began.
+   * Whether an earlier owner may have been lost during an attempt of the step. The journal names
+   * each step before its first attempt, but a restore without copies may have erased that.
    */
-  #isRepetition(name: string): boolean {
-    return (this.#run.isTakenOver && !this.#run.isUnbegun) || this.#run.replay.hasBegun(name);
+  #isLeftOpen(name: string): boolean {
+    const { replay, isTakenOver, mayLackSteps } = this.#run;
+    if (isTakenOver && mayLackSteps) return true;
+    return replay.hasBegun(name) && this.#journal.step(name)?.isPaused !== true;
   }
 
   #interrupt(open: OpenStep): Promise<never> {
@@ -233,32 +229,13 @@ export class RunSteps {
     return forever();
   }
 
-  /** The step has a bug, and stays open in the journal until a deploy corrects that. */
-  #holdOpen({ name, guard }: OpenStep, outcome: StepOutcome): Promise<never> {
-    const fields = this.#open.get(name)!;
-    this.#uncertain.set(name, fields);
-    if (guard?.ofOutcome?.isKeyless)
-      this.#journal.set(name, { ...fields, ...this.#journal.entries.get(name), ...guard.keyUse });
-    this.#owner.distrust(this.#journal.key);
-    this.#close(name);
-    this.#run.foundBug(storedError((outcome as { readonly error: unknown }).error).message);
-    return forever();
-  }
-
-  #record({ call, isInner }: NewStep, open: OpenStep, outcome: StepOutcome, fields: JournalEntry): unknown {
-    const { entry, cause } = open.record(fields, outcome, this.#calls.isCancelled && !isInner);
-    if (open.guard !== undefined) this.#endGuard(open.guard);
-    outcome.onRecorded?.();
+  #record({ call, isInner }: NewStep, open: OpenStep, outcome: StepOutcome, end: number): unknown {
+    const entry = open.record(outcome, end, this.#calls.isCancelled && !isInner);
     this.#close(call.name);
-    return this.#answer(call, entry, cause);
-  }
-
-  /** The step has an outcome. The run stays stuck if another step is in doubt. */
-  #endGuard(guard: StepGuard): void {
-    this.#guards.delete(guard);
-    if (!guard.isInDoubt || !isStuckInDoubt(this.#journal)) return;
-    this.#journal.resume();
-    for (const other of this.#guards) if (other.isInDoubt && !this.#calls.hasFailed) other.markStuck();
+    // The next commit would wait for the other steps, which a handoff or a crash may cut off.
+    if (this.hasOpen && (this.#owner.stopping.aborted || this.#journal.record.failure !== undefined))
+      void this.#run.save();
+    return this.#answer(call, entry, 'error' in outcome ? outcome.error : undefined);
   }
 
   #close(name: string): void {
@@ -287,41 +264,44 @@ export class RunSteps {
   }
 
   /** Steps that may have begun, here or at an earlier owner, with the fields of their entries. */
-  get #possiblyBegun(): ReadonlyMap<string, JournalEntry> {
+  get #possiblyBegun(): ReadonlyMap<string, StepEntry> {
     const { entries } = this.#journal;
     const unasked = this.#run.replay.positions.unaskedSteps.map(
       (name) => [name, { isOptional: false, ...this.keyFieldsOf(name, 'step', entries.get(name)) }] as const,
     );
-    return new Map<string, JournalEntry>([...unasked, ...this.#uncertain, ...this.#open]);
+    return new Map<string, StepEntry>([...unasked, ...this.#uncertain, ...this.#open]);
   }
 
   /**
-   * Gives each step that may have begun an entry with an undo, so that the next owner undoes it,
-   * too. A step that the code does not have may need an undo: the run is stuck with it.
+   * Marks each step that may have begun, so that the next owner finds out its outcome and undoes
+   * it, too. A step that the code does not have may need an undo: the run is stuck with it.
    */
-  cancel(error: Error): void {
-    this.#calls.cancel(error);
+  cancel(): void {
+    const journal = this.#journal;
+    this.#calls.cancel();
     for (const [name, fields] of this.#possiblyBegun) {
-      const stored = this.#journal.entries.get(name);
-      if (stored?.order !== undefined || stored?.type === 'child') continue;
-      const entry = { at: this.#run.now(), ...fields, ...stored };
-      const step = this.declared.get(name);
-      // The database knows the outcome of a transaction.
-      const undo = step !== undefined && step.undo === undefined ? null : entry.type === 'tx' ? 'open' : 'unknown';
-      const isUndoAssumed = step === undefined && stored?.undo === undefined;
-      this.#journal.set(name, {
-        ...entry,
-        started: this.#journal.nextStarted(),
-        ...(undo !== null && { undo }),
-        ...(isUndoAssumed && { isUndoAssumed }),
-      });
+      const found = journal.entries.get(name);
+      if (found?.order !== undefined || found?.type === 'child') continue;
+      const entry = { at: this.#run.now(), ...fields, ...journal.step(name) };
+      journal.set(name, { ...entry, started: journal.nextStarted(), ...this.#fieldsAtFailure(name, entry) });
     }
+  }
+
+  #fieldsAtFailure(name: string, entry: StepEntry): Partial<StepEntry> {
+    const step = this.declared.get(name);
+    // The database knows the outcome of a transaction.
+    const undo = entry.type === 'tx' ? 'open' : 'unknown';
+    if (step === undefined) return { undo, ...(entry.undo === undefined && { isUndoAssumed: true }) };
+    // The outcome of an open step replaces these fields.
+    const mayHaveEffect = this.#open.has(name) || isUnknown(step.rules, storedEvidence(entry, this.#isLeftOpen(name)));
+    if (step.undo !== undefined) return { undo: entry.isPaused === true && !mayHaveEffect ? 'open' : undo };
+    return mayHaveEffect ? unresolvedFields(step) : {};
   }
 
   /** Notes that an open step waits for another run. Returns false if the step has ended. */
   trace(name: string): boolean {
     const fields = this.#open.get(name);
-    const stored = this.#journal.entries.get(name);
+    const stored = this.#journal.step(name);
     if (fields === undefined) return false;
     if (stored?.hasChild !== true) this.#journal.set(name, { ...(stored ?? fields), hasChild: true });
     return true;
@@ -329,7 +309,7 @@ export class RunSteps {
 
   // The messages in idempotency keys
 
-  keyFieldsOf(name: string, type: 'step' | 'tx', stored: JournalEntry | undefined): KeyFields {
+  keyFieldsOf(name: string, type: 'step' | 'tx', stored: JournalEntry | undefined): ReturnType<typeof keyFields> {
     return keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) });
   }
 

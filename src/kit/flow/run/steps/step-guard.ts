@@ -1,68 +1,172 @@
 /**
- * StepGuard keeps a strict run stuck while the outcome of a step is unknown. That concerns steps
- * with an undo, irreversible steps, and those that uncaught-doubts.ts has opened again. `riskOf` of
- * step-rules.ts chooses the guard of a step.
- *
- * Suppose that a bank books a charge, and answers 504 until the attempts are used up. A flow that
- * got this error could charge elsewhere, and nothing would refund the first charge. So the step is
- * repeated with its key, until it succeeds or is refused. Providers forget their keys, and a
- * repetition would then be a second charge. So after `KEY_MS`, an operator decides, whatever
- * has kept the step open for so long.
- *
- * If the step has not used its key, the bank cannot recognize a repetition at all. Such a step gets
- * only the attempts that its options allow, counted over all owners and including the repetition
- * before its undo. Then an operator decides, too. But a `maxPause` beside `attempts: 1` can only
- * describe repetitions, and programs of 0.6.0 ask for them in this way in steps with an undo.
- *
- * An exact run makes neither that exception, nor one for steps that wait. It also stops all other
- * steps after `KEY_MS`, although the flow still gets their errors. And it stops a step that gives
- * its key to a second transaction, since each further attempt would repeat its other effects.
+ * StepGuard keeps the evidence of one step or undo while it is tried, and stops the run if the
+ * rules of step-rules.ts forbid the next attempt, or if an attempt has made a mistake. StepGuards
+ * stores and reports the stop of one of them, since parallel steps share the record of their run.
  */
-import { KvorumError } from '../../../../errors.ts';
-import { KEYLESS, withAdvice, type KeyUse } from '../../records.ts';
+import type { Evidence } from '../../journal-entry.ts';
+import { blockedStep, type RunStop, type UnknownOutcomeStop } from '../../stop/run-stop.ts';
 import type { Journal } from '../journal/journal.ts';
+import { evidenceAfter, isUnknown, obstacleOf, type FailureFacts, type RepeatRules } from './step-rules.ts';
 
-/** Time for which a provider is trusted to know an idempotency key. Many keep it for a day. */
-const KEY_MS = 23 * 3_600_000;
-/** Time by which a pause may end late. */
-const TIMER_DELAY_MS = 1000;
-const UNKNOWN = 'nobody knows whether the step';
-const REPEATED = 'It is repeated until it succeeds or is refused';
-const REPEATED_KEYLESS = `${REPEATED}, although it has used no idempotency key. To prevent that, remove its maxPause`;
-/** Ends each reason that asks an operator, also `KEYLESS`. */
-const ASK = 'Settle the step if it has taken effect, or else retry it';
-const FORGOTTEN = `The provider may have forgotten its key, so ask there. ${ASK}`;
-const REUSED =
-  'It has given its key to a second transaction, which has had no effect. Deploy code that gives each further ' +
-  'transaction a key of its own, but keep the key of the first. A retry repeats the first transaction once its ' +
-  `record has expired, by default after 24 hours, and a provider may have forgotten the key too. ${ASK}`;
-
-/**
- * - `outcome`: the flow gets the error of the step only once that is settled.
- * - `key`: the flow gets any error, but the step is not repeated once its key is too old.
- */
-export type GuardKind = 'outcome' | 'key';
-
-/** See `FailedRun`. */
-interface GuardedRun {
-  readonly earlierReason: string | undefined;
-  readonly isExact: boolean;
+export interface GuardedRun {
   readonly journal: Journal;
+  /** Stop of the run when this owner evicted it. The code has not changed since. */
+  readonly evictedStop: RunStop | undefined;
   now(): number;
-  report(error: unknown): void;
-  reportUnknown(step: string): void;
+  /** Stores and reports a stop, unless the run has it already. */
+  setStop(stop: RunStop): void;
   save(): Promise<boolean>;
 }
 
-interface GuardedStep {
-  readonly attempts: number;
-  readonly isIrreversible?: boolean;
-  readonly limits?: Readonly<Record<'maxPauseMs' | 'retryForMs', number | undefined>> | undefined;
+export interface GuardedStep {
+  /** Name in the journal. */
+  readonly name: string;
+  readonly of: UnknownOutcomeStop['of'];
+  readonly rules: RepeatRules;
+  readonly evidence: Evidence;
+  /** Time at which any owner first began it. */
+  readonly startedAt: () => number;
+  /** The run is shown as stuck, also while the step is repeated. */
+  readonly isInDoubt?: boolean;
+  /** The run has failed, and only an operator may repeat the step. */
+  readonly isEnded?: boolean;
 }
 
-/** With a long `retryFor`, a step declares that its provider keeps the key for that long. */
-export function keyLifetimeMs(retryForMs = 0): number {
-  return Math.max(KEY_MS, retryForMs);
+export class StepGuards {
+  readonly #run: GuardedRun;
+  readonly #guards = new Set<StepGuard>();
+
+  constructor(run: GuardedRun) {
+    this.#run = run;
+  }
+
+  /** `StepGuard.end` follows when the step has its outcome. */
+  add(step: GuardedStep): StepGuard {
+    const guard = new StepGuard(this.#run, step, (hasEnded) => {
+      if (hasEnded) this.#guards.delete(guard);
+      this.review();
+    });
+    this.#guards.add(guard);
+    this.review();
+    return guard;
+  }
+
+  /** A step that needs an operator comes first, and keeps its place until it has had its repair. */
+  review(): void {
+    const { journal } = this.#run;
+    const current = journal.halt?.stop;
+    const stops = [...this.#guards].flatMap(({ stop }) => stop ?? []);
+    const blocking = stops.filter((stop) => blockedStep(stop) !== null);
+    const next = blocking.find((stop) => blockedStep(stop) === blockedStep(current)) ?? blocking[0] ?? stops[0];
+    if (next !== undefined) this.#run.setStop(next);
+    else if (current?.kind === 'unknownOutcome' || blockedStep(current) !== null) journal.resume();
+  }
+}
+
+export class StepGuard {
+  readonly rules: RepeatRules;
+  #evidence: Evidence;
+  #isInDoubt: boolean;
+  #isEnded: boolean;
+  /** An operator has permitted the next attempt, or an attempt is under way. */
+  #isPermitted = false;
+  /** Only other code can correct a mistake, so this process repeats the step only on request. */
+  #mistake: string | null;
+  readonly #run: GuardedRun;
+  readonly #step: GuardedStep;
+  readonly #onChange: (hasEnded: boolean) => void;
+
+  constructor(run: GuardedRun, step: GuardedStep, onChange: (hasEnded: boolean) => void) {
+    const { evictedStop: stop } = run;
+    this.rules = step.rules;
+    this.#run = run;
+    this.#step = step;
+    this.#onChange = onChange;
+    this.#evidence = step.evidence;
+    this.#isInDoubt = step.isInDoubt === true;
+    this.#isEnded = step.isEnded === true;
+    this.#mistake = stop?.kind === 'mistake' && stop.step === decodeURIComponent(step.name) ? stop.problem : null;
+  }
+
+  get evidence(): Evidence {
+    return this.#evidence;
+  }
+
+  get isUnknown(): boolean {
+    return isUnknown(this.rules, this.#evidence);
+  }
+
+  /** The outcome is unknown, and the run shows that. */
+  get isInDoubt(): boolean {
+    return this.#isInDoubt && this.isUnknown;
+  }
+
+  /** No attempt may begin without an operator, or other code. */
+  get isBlocked(): boolean {
+    return blockedStep(this.stop ?? undefined) !== null;
+  }
+
+  get stop(): RunStop | null {
+    const { name, of, startedAt } = this.#step;
+    if (this.#mistake !== null) {
+      const place = { step: decodeURIComponent(name), ...(of === 'undo' && { isUndo: true as const }) };
+      return { kind: 'mistake', problem: this.#mistake, ...place };
+    }
+    if (!this.isUnknown) return null;
+    const stop = { kind: 'unknownOutcome', step: decodeURIComponent(name), of } as const;
+    const obstacle = this.#isEnded ? 'ended' : obstacleOf(this.rules, this.#evidence, this.#run.now() - startedAt());
+    if (obstacle !== undefined && !this.#isPermitted) return { ...stop, obstacle };
+    return this.#isInDoubt ? stop : null;
+  }
+
+  /** Whether the failure of an attempt would be judged as that of a guarded step. */
+  guards(hasUsedKey: boolean): boolean {
+    return this.rules.effect === 'declared' || this.isUnknown || (hasUsedKey && this.rules.effect === 'possible');
+  }
+
+  /** Adds the count of attempts that this instance has made, and could not store. */
+  adopt({ keylessAttempts = 0 }: Evidence): void {
+    const { hasUsedKey, keylessAttempts: stored = 0 } = this.#evidence;
+    if (hasUsedKey !== true && keylessAttempts > stored) this.#evidence = { ...this.#evidence, keylessAttempts };
+  }
+
+  attemptBegins(): void {
+    this.#isPermitted = true;
+  }
+
+  attemptFailed(failure: FailureFacts): void {
+    this.#evidence = evidenceAfter(this.rules, this.#evidence, failure);
+    this.#isPermitted = false;
+  }
+
+  /** An operator has seen the stop, and asks for one attempt. That lifts only the stop seen. */
+  permit(): void {
+    if (this.#mistake === null) this.#isPermitted = true;
+    this.#mistake = null;
+    this.#onChange(false);
+  }
+
+  foundMistake(problem: string): void {
+    this.#mistake = problem;
+  }
+
+  /** The failure of the run has cut an attempt short, as it would cut each repetition. */
+  cutShort(): void {
+    this.#isEnded = true;
+  }
+
+  /** The run shows from now on that the outcome is unknown. `show` follows. */
+  beginDoubt(): void {
+    this.#isInDoubt = true;
+  }
+
+  show(): void {
+    this.#onChange(false);
+  }
+
+  end(): void {
+    this.#onChange(true);
+  }
 }
 
 /** Returns the time at which any owner first began a step. `ownStart`: when this owner began it. */
@@ -71,138 +175,4 @@ export function startOfStep({ entries }: Journal, name: string, ownStart: number
   // After a crash, only the result before the step may tell when the step began.
   const { end = at } = [...entries.values()].find(({ next }) => next?.includes(name)) ?? {};
   return Math.min(at, end);
-}
-
-export function isStuckInDoubt({ record }: Journal): boolean {
-  return record.stuck?.startsWith(UNKNOWN) === true;
-}
-
-export class StepGuard {
-  readonly kind: GuardKind;
-  #isInDoubt: boolean;
-  readonly #run: GuardedRun;
-  readonly #name: string;
-  readonly #asksForRepetitions: boolean;
-  readonly #attempts: number;
-  readonly #retryForMs: number | undefined;
-  readonly #createdAt: number;
-  #keyUse: KeyUse;
-  #hasReusedKey: boolean;
-  readonly #outer: string | undefined;
-
-  /** `outer`: the step whose running attempt has called this step. */
-  constructor(kind: GuardKind, run: GuardedRun, name: string, step: GuardedStep, outer?: string) {
-    const { attempts, isIrreversible, limits } = step;
-    const entry = run.journal.entries.get(name);
-    this.kind = kind;
-    this.#run = run;
-    this.#name = name;
-    this.#outer = outer;
-    this.#hasReusedKey = entry?.hasReusedKey === true;
-    this.#asksForRepetitions =
-      !run.isExact && attempts === 1 && limits?.maxPauseMs !== undefined && isIrreversible !== true;
-    this.#attempts = this.#asksForRepetitions ? Infinity : attempts;
-    this.#retryForMs = limits?.retryForMs;
-    const { hasUsedKey, keylessAttempts } = entry ?? {};
-    this.#keyUse = hasUsedKey ? { hasUsedKey } : { ...(keylessAttempts !== undefined && { keylessAttempts }) };
-    this.#createdAt = run.now();
-    this.#isInDoubt = entry?.isInDoubt === true || entry?.undo === 'unknown';
-  }
-
-  /** This guard if it watches the outcome. */
-  get ofOutcome(): StepGuard | undefined {
-    return this.kind === 'outcome' ? this : undefined;
-  }
-
-  /** The attempts are used up, and the outcome is unknown. */
-  get isInDoubt(): boolean {
-    return this.#isInDoubt;
-  }
-
-  beginDoubt(): void {
-    this.#isInDoubt = true;
-  }
-
-  /** A second transaction with the key of the step throws, and the guard then stops the step. */
-  get refusesReusedKey(): boolean {
-    return this.#run.isExact;
-  }
-
-  /** Fields for the entry of the step, from which the next owner continues. */
-  get keyUse(): KeyUse {
-    return this.#hasReusedKey ? { ...this.#keyUse, hasReusedKey: true } : this.#keyUse;
-  }
-
-  noteFailure(hasReusedKey: boolean): void {
-    this.#hasReusedKey = hasReusedKey;
-  }
-
-  /** Attempts have ended, and none has used the idempotency key. */
-  get isKeyless(): boolean {
-    return this.#keyUse.keylessAttempts !== undefined;
-  }
-
-  /** Only `attempts: 1` forbids repetitions. Other steps must survive an outage of the database. */
-  get countsOutages(): boolean {
-    return this.#attempts === 1 && this.#keyUse.hasUsedKey !== true;
-  }
-
-  countAttempt(isKeyUsed: boolean): void {
-    const { hasUsedKey = isKeyUsed, keylessAttempts = 0 } = this.#keyUse;
-    this.#keyUse = hasUsedKey ? { hasUsedKey } : { keylessAttempts: keylessAttempts + 1 };
-  }
-
-  /** Whether a `retryFor` that also limits the age of the key ends within a pause. */
-  endsWithin(pauseMs: number): boolean {
-    const limitMs = this.#retryForMs ?? 0;
-    if (limitMs < KEY_MS) return false;
-    const endsAt = startOfStep(this.#run.journal, this.#name, this.#createdAt) + limitMs;
-    return this.#run.now() + pauseMs + TIMER_DELAY_MS >= endsAt;
-  }
-
-  /** Only an operator may cause a further attempt. */
-  get isExpired(): boolean {
-    if (this.#hasReusedKey) return true;
-    const { journal } = this.#run;
-    const limitMs = this.isKeyless ? (this.#retryForMs ?? KEY_MS) : keyLifetimeMs(this.#retryForMs);
-    const hasAttempts = (this.#keyUse.keylessAttempts ?? 0) < this.#attempts;
-    if (hasAttempts && this.#run.now() < startOfStep(journal, this.#name, this.#createdAt) + limitMs) return false;
-    if (this.#run.isExact) return true;
-    const { hasChild } = journal.entries.get(this.#name) ?? {};
-    const all = [...journal.entries.values()];
-    // A step that waits for a run or a message is meant to take days, and each deploy repeats it.
-    return hasChild !== true && !all.some(({ inStep, order }) => inStep === this.#name && order === undefined);
-  }
-
-  /** The reason of the run has asked the operator about this step, and not about another. */
-  get isNamed(): boolean {
-    return [this.#run.earlierReason, this.#run.journal.record.stuck].includes(this.#reason);
-  }
-
-  get #reason(): string {
-    const repeated = this.isKeyless && this.#asksForRepetitions ? REPEATED_KEYLESS : REPEATED;
-    const question = this.#hasReusedKey ? REUSED : this.isKeyless ? KEYLESS : FORGOTTEN;
-    const sequel = this.isExpired ? question : repeated;
-    return `${UNKNOWN} ${decodeURIComponent(this.#name)} has taken effect. ${sequel}`;
-  }
-
-  /** Stores and reports that the run is stuck. */
-  markStuck(): void {
-    const run = this.#run;
-    const { journal } = run;
-    const { stuck = '' } = journal.record;
-    const reason = this.#reason;
-    this.beginDoubt();
-    // The outer step has had its retry, and now waits for this step.
-    const namesOuter =
-      this.#outer !== undefined && stuck.startsWith(`${UNKNOWN} ${decodeURIComponent(this.#outer)} has `);
-    // Of several steps in doubt, each load names the same one that needs an operator.
-    const takesOver = reason.endsWith(ASK) && (!stuck.endsWith(ASK) || reason === run.earlierReason || namesOuter);
-    if (stuck === reason || (isStuckInDoubt(journal) && !takesOver)) return;
-    journal.stick(reason);
-    void run.save();
-    if (reason === run.earlierReason) return;
-    run.reportUnknown(this.#name);
-    run.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${withAdvice(reason)}`));
-  }
 }

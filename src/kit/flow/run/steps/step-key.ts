@@ -4,7 +4,7 @@
  */
 import { MAX_KEY_LENGTH, shortKey } from '../../../calls/call-context.ts';
 import { joined } from '../../../keys.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { EffectEntry, StepEntry } from '../../journal-entry.ts';
 import { runIdAfter } from '../../run-id.ts';
 import type { Journal } from '../journal/journal.ts';
 
@@ -17,7 +17,7 @@ export interface KeyedRun {
 }
 
 /** Fields of a step's entry that decide its keys. */
-export type KeyFields = Pick<JournalEntry, 'type' | 'messages' | 'hasShortKeys'>;
+export type KeyFields = Pick<EffectEntry, 'type' | 'messages' | 'hasShortKeys'>;
 
 /** Returns the fields for a step that has no result. `messages`: see `JournalEntry`. */
 export function keyFields(
@@ -25,7 +25,7 @@ export function keyFields(
   run: KeyedRun,
   name: string,
   { type, messages }: { readonly type: 'step' | 'tx'; readonly messages: number },
-): KeyFields {
+): Pick<StepEntry, keyof KeyFields> {
   const fields = { type, ...(messages > 0 && { messages }) };
   // The key of a transaction stays in the database, which has no limit for it.
   if (type === 'tx' || stepKey(service, run, name, fields, true).length <= MAX_KEY_LENGTH) return fields;

@@ -1,15 +1,15 @@
 /** WaitCalls answers the calls of `run.waitFor` and `run.sleep`, as run-steps.ts does for steps. */
 import { currentContext } from '../../../calls/call-context.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry } from '../../journal-entry.ts';
 import { forever, valueOf } from '../calls/call-results.ts';
+import { Misuse } from '../calls/misuse.ts';
 import type { CallingRun, RunCalls } from '../calls/run-calls.ts';
-import { prolonged, reportGuessedSleep } from '../guesses/guessed-sleeps.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';
 import type { SleepMatch } from '../replay/stored-sleeps.ts';
 import type { RunOwner, WaitCall, WaitRequest } from '../run-types.ts';
 import type { RunSteps } from '../steps/run-steps.ts';
 import type { RunWaits } from './run-waits.ts';
-import { startOfWait, warnOfAmbiguity } from './wait-limit.ts';
+import { startOfWait } from './wait-limit.ts';
 import type { WaitPromise } from './wait-races.ts';
 
 interface WaitParts {
@@ -33,12 +33,11 @@ export class WaitCalls {
     const inStep = run.repairs.attemptWith(currentContext().idempotencyKey);
     if (this.#isTooLate(inStep)) return forever();
     const [isInner, now] = [calls.isInStep, run.now()];
-    const reading = inStep === undefined ? calls.clock.reading : null;
-    const from = startOfWait(request, reading);
+    const from = startOfWait(request, inStep === undefined ? calls.clock.reading : null);
     let identified = run.replay.identifyWait(request, { inStep, isInner, from: from ?? now }, now);
-    let guessedFrom: number | null = null;
     call.name = identified.name;
     calls.add(call.name);
+    const isSwallowed = request.message !== null && waits.races.maySwallow(request.message);
     waits.races.begin(call.name, request.message);
     const isOptional = isInner || identified.added !== undefined;
 
@@ -48,14 +47,15 @@ export class WaitCalls {
       const permission = isInner ? 'begin' : (calls.permit(identified) ?? (await calls.defer(identified)));
       if (typeof permission === 'object') {
         identified = this.#rename(call, permission);
-        ({ guessedFrom } = permission);
         continue;
       }
-      const stored = prolonged(run.journal.entries.get(call.name), request, guessedFrom);
+      const stored = run.journal.entries.get(call.name);
       const fields = waits.fieldsOf(request, stored, isOptional, inStep);
       if (permission === 'skip') return calls.skip(call.name, { ...fields, isSkipped: true });
       if (calls.hasFailed || run.hasLeft || this.#isTooLate(inStep)) return forever();
-      if (stored === undefined && !this.#admit(request, isInner, reading, now)) return forever();
+      if (stored === undefined && isSwallowed && !isInner) throw swallowedMessage(request);
+      // A new wait may take the run past an added wait, and the same commit must say so.
+      if (stored === undefined && run.replay.isComplete) calls.openAdded.replayed(calls.names);
       const isAwaited = isOptional && !isInner && { isAwaited: true };
       // An owner that stops stores the wait, and does not end it.
       const ended = waits.add(call.name, request, { stored, from }, { ...fields, ...isAwaited });
@@ -87,38 +87,28 @@ export class WaitCalls {
   }
 
   #answer(name: string, stored: JournalEntry): unknown {
-    this.#parts.waits.races.ended(name);
+    this.#parts.waits.races.ended(name, stored.message !== undefined);
     if (stored.message !== undefined) this.#parts.steps.replayedMessage(name);
     return stored.isSkipped === true ? undefined : (valueOf(name, stored) ?? null);
   }
 
-  /** Returns whether a wait that the journal lacks may begin. `reading`: see RunClock. */
-  #admit(request: WaitRequest, isInner: boolean, reading: number | null, now: number): boolean {
-    const { run, calls } = this.#parts;
-    // A replay may leave out a sleep whose time is computed, and give its deadline to the next
-    // sleep. Only names tell them apart. The function gets no error, since a `catch` would skip the
-    // sleep.
-    if (typeof request.duration === 'number' && (request.name ?? request.was) === undefined && !isInner) {
-      run.reportDoubt('unnamed_sleep', 'a sleep');
-      if (run.isStrict && run.journal.record.isStrict === true) {
-        run.foundBug('in a strict service, a sleep with a number or date needs the option name');
-        return false;
-      }
-    }
-    warnOfAmbiguity(run.flow, request, reading, now);
-    // A new wait may take the run past an added wait, and the same commit must say so.
-    if (run.replay.isComplete) calls.openAdded.replayed(calls.names);
-    return true;
-  }
-
   /** A sleep has got a sleep of the journal. */
-  #rename(call: WaitCall, { storedAs: name, guessedFrom }: SleepMatch): IdentifiedCall {
-    const { run, calls, waits } = this.#parts;
+  #rename(call: WaitCall, { storedAs: name }: SleepMatch): IdentifiedCall {
+    const { calls, waits } = this.#parts;
     waits.races.rename(call.name, name);
     calls.names.delete(call.name);
     calls.names.add(name);
     call.name = name;
-    if (guessedFrom !== null) reportGuessedSleep(run, call);
     return { name, added: undefined, isDecided: false };
   }
+}
+
+function swallowedMessage({ message }: WaitRequest): Misuse {
+  return new Misuse(
+    `an earlier wait for ${message} is still open or has taken the message unseen, probably after it has lost a race, ` +
+      'so a new wait could miss the message. Call waitFor once before the loop, and pass that promise directly to ' +
+      'each Promise.race. If open runs are in later rounds, pass all members of the race directly instead. If ' +
+      'parallel branches each want a message, pass each wait to Promise.all. In new flows, use the option timeout ' +
+      'of waitFor',
+  );
 }

@@ -8,14 +8,10 @@
  */
 import type { Duration } from '../../../../client/index.ts';
 import { invalidOption } from '../../../../errors.ts';
-import type { DeclaredFlow, WaitRequest } from '../run-types.ts';
+import type { WaitRequest } from '../run-types.ts';
 
 /** The zone is required, since the owners of a run may be in different zones. */
 const ISO_DATE = /^(\d{4}-\d\d-\d\d)(?:T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/u;
-/** Difference between the two meanings of a number from which the choice matters. */
-const WARN_FROM_MS = 60_000;
-
-const warnedFlows = new WeakSet<DeclaredFlow>();
 
 /** `duration` is negative for a time in the past. `from`: null unless the code has given a date. */
 export interface WaitLimit {
@@ -44,18 +40,6 @@ function parseDate(text: string): number {
 export function startOfWait(request: WaitRequest, reading: number | null): number | null {
   const { from, timeoutMs, overdueMs = 0 } = request;
   return isNumber(request) && (timeoutMs! - overdueMs) % 1000 !== 0 ? reading : from;
-}
-
-/** Warns once for each flow if a new wait could as well end at a much different time. */
-export function warnOfAmbiguity(flow: DeclaredFlow, request: WaitRequest, reading: number | null, now: number): void {
-  if (reading === null || !isNumber(request) || warnedFlows.has(flow)) return;
-  if (Math.min(now - reading, request.timeoutMs!) <= WARN_FROM_MS) return;
-  warnedFlows.add(flow);
-  const message =
-    `flow ${flow.name} waits for ${request.timeoutMs} ms after it has read run.now(), which is ` +
-    `${Math.round((now - reading) / 1000)} s behind the present. The number counts from ` +
-    `${startOfWait(request, reading) === null ? 'the present' : 'run.now()'}. To be exact, pass a Date, or a text such as '30m'`;
-  process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_AMBIGUOUS_WAIT' });
 }
 
 function isNumber({ from, duration, isTimeoutNumber }: WaitRequest): boolean {

@@ -10,9 +10,13 @@
  *    again. call-promise.ts finds that out.
  * 2. Of several waits for a message, the wait that the function has used last gets the message.
  *
- * If a race has other promises than those of steps and waits, its end is not visible. A wait is
- * "outrun" if another wait that was used together with it has ended. It may have lost a race, or
- * the flow may still want its result in a parallel branch. So these rules only delay its message:
+ * If a race has other promises than those of steps and waits, its end is not visible. So a new
+ * wait is a mistake while a wait of an earlier round is open for its message, or has taken the
+ * message without a reaction of the function: see `maySwallow`.
+ *
+ * A wait is "outrun" if another wait that was used together with it has ended. It may have lost a
+ * race, or the flow may still want its result in a parallel branch. For the waits that an earlier
+ * release has stored alongside an outrun wait, these rules only delay its message:
  *
  * 3. If both waits were wrapped in the same way, the outrun wait takes no message while a step
  *    runs. The function may ask for the message again after the step.
@@ -40,6 +44,32 @@ export class WaitRaces {
   /** Messages for which the function has asked again beside an outrun wait. */
   readonly #raced = new Set<string>();
   #round = 0;
+  /** Wait of an earlier round that has just taken a message, until the function reacts. */
+  #lastTaken: { readonly name: string; readonly message: string } | null = null;
+  /** Name of a wait → its message, to which the function has not reacted before its next result. */
+  readonly #unseen = new Map<string, string>();
+
+  /** Whether a wait that may have lost a race can take this message, or has taken it. */
+  maySwallow(message: string): boolean {
+    return (
+      [...this.#unseen.values()].includes(message) || this.#waitsFor(message).some(([, wait]) => this.#isLeft(wait))
+    );
+  }
+
+  /** Messages that a wait of an earlier round has taken, without a reaction of the function. */
+  get unseenMessages(): ReadonlySet<string> {
+    return new Set(this.#unseen.values());
+  }
+
+  /** The function has gone on since it used the wait, and does not gather its result. */
+  #isLeft({ promise, round }: OpenWait): boolean {
+    return promise !== null && round < this.#round && !promise.isGathered && !promise.isInAll;
+  }
+
+  /** The function makes a call, and so has reacted to its last result. */
+  reacted(): void {
+    this.#lastTaken = null;
+  }
 
   begin(name: string, message: string | null): void {
     if (message !== null && this.#waitsFor(message).some(([, wait]) => !isCurrent(wait))) this.#raced.add(message);
@@ -60,13 +90,17 @@ export class WaitRaces {
   /** The function uses a wait, for the first time or again. */
   used(name: string, promise: WaitPromise): void {
     const wait = this.#waits.get(name);
+    this.#unseen.delete(name);
     if (wait !== undefined) this.#waits.set(name, { ...wait, promise, round: this.#round, outrunBy: null });
   }
 
   /** The function gets the result of a step or wait. */
-  ended(name: string): void {
-    this.#round++;
+  ended(name: string, hasMessage = false): void {
     const ended = this.#waits.get(name);
+    if (this.#lastTaken !== null) this.#unseen.set(this.#lastTaken.name, this.#lastTaken.message);
+    this.#lastTaken =
+      hasMessage && ended !== undefined && this.#isLeft(ended) ? { name, message: ended.message! } : null;
+    this.#round++;
     if (ended === undefined) return;
     this.#waits.delete(name);
     const use = ended.promise?.lastUse;
@@ -81,15 +115,6 @@ export class WaitRaces {
 
   isUsed(name: string): boolean {
     return (this.#waits.get(name)?.promise ?? null) !== null;
-  }
-
-  isOutrun(name: string): boolean {
-    return (this.#waits.get(name)?.outrunBy ?? null) !== null;
-  }
-
-  /** The function gets the result of the wait when the other members of a `Promise.all` end. */
-  isGathered(name: string): boolean {
-    return this.#waits.get(name)?.promise?.isGathered === true;
   }
 
   isAbandoned(name: string): boolean {

@@ -27,10 +27,6 @@ const STORE_MS = 2000;
 
 export class RaceBooks {
   readonly faults = new Set<string>();
-  /** The kit has warned that a replay of this run has guessed. */
-  hasWarning = false;
-  /** Wrong winners and wrong skips that have had an effect after that warning. */
-  readonly wrongGuesses = new Set<string>();
   /** Added calls whose place the run has passed with code that lacks them. */
   readonly passed = new Set<string>();
   /** A released kit has skipped an added call that the run was not past: a known defect. */
@@ -66,12 +62,8 @@ export class RaceBooks {
 
   pay(race: string, branch: number, key: string): void {
     const winner = this.#winnerOf(race) ?? branch;
-    if (winner !== branch) this.addWrongGuess(`branch ${branch} of ${race} is paid, but branch ${winner} has won`);
+    if (winner !== branch) this.faults.add(`branch ${branch} of ${race} is paid, but branch ${winner} has won`);
     this.book(`payment of ${race}`, key);
-  }
-
-  addWrongGuess(fault: string): void {
-    (this.hasWarning ? this.wrongGuesses : this.faults).add(fault);
   }
 
   /** Returns the time at which any function first called the sleep. */

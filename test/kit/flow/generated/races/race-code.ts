@@ -171,7 +171,7 @@ class Execution {
     this.#log(`executes ${step}`);
     for (const decision of decisions) decision.hasEffect = true;
     for (const wrong of this.#wrongResults) this.#books.faults.add(wrong);
-    for (const wrong of this.#wrongSkips) this.#books.addWrongGuess(wrong);
+    for (const wrong of this.#wrongSkips) this.#books.faults.add(wrong);
   }
 
   #check(node: CallNode, result: unknown): void {

@@ -3,18 +3,13 @@
  *
  * - The flow pays the branch that it first saw win, and no effect happens twice.
  * - No step acts on a sleep that has ended early, or on a skipped call that the run was not past.
- * - The run finishes. Only an exact service may hold it, and only if its code has changed or has a
- *   slow promise.
- *
- * A service that is not exact may get a winner or a skip wrong in the flows that `mustGuess` names,
- * but only after it has warned.
+ * - The run finishes. It may be held only if its code has changed or has a slow promise.
  */
 import type { RunDescription } from '../../../../../src/kit/index.ts';
 import { excused } from '../excuses.ts';
 import type { RaceBooks } from './race-books.ts';
-import type { RaceCase, RacePlan } from './race-plan.ts';
-import { isCall, nodesOf, rowsOf } from './race-programs.ts';
-import type { RaceProgramNode, Row } from './race-programs.ts';
+import type { RaceCase } from './race-plan.ts';
+import { isCall, nodesOf } from './race-programs.ts';
 
 export interface RaceOutcome {
   readonly run: Pick<RunDescription, 'state' | 'reason'> | null;
@@ -31,21 +26,19 @@ export interface RaceVerdict {
   readonly wasHeld: boolean;
   /** See `RaceBooks`. */
   readonly isSkippedByRelease: boolean;
-  readonly hasGuessedWrongly: boolean;
 }
 
-export function judgeRace({ strict }: RacePlan, { id, program }: RaceCase, outcome: RaceOutcome): RaceVerdict {
+export function judgeRace({ id, program }: RaceCase, outcome: RaceOutcome): RaceVerdict {
   const { run, books, commits, wasHeld } = outcome;
   const { isSkippedByRelease } = books;
   const state = run?.state ?? 'missing';
   const nodes = nodesOf(program);
-  const mayGuess = strict !== 'exact' && excused('A replay guesses', mustGuess(program));
-  const faults = [...books.faults, ...(mayGuess ? [] : books.wrongGuesses)];
+  const faults = [...books.faults];
   for (const [at, effect] of commits.entries())
     if (commits.indexOf(effect) < at) faults.push(`${effect} is committed twice`);
   const isSlow = nodes.some((node) => node.type === 'promise' && node.isSlow);
   const isChanged = nodes.some((node) => isCall(node) && (node.since ?? node.until ?? node.renamedIn) !== undefined);
-  const mayBeHeld = strict === 'exact' && (isSlow || excused('Code changes without a version', isChanged));
+  const mayBeHeld = isSlow || excused('Code changes without a version', isChanged);
   const mayStall = excused('A promise takes more than 10 s', isSlow);
   if (state === 'finished') {
     for (const node of nodes)
@@ -53,16 +46,5 @@ export function judgeRace({ strict }: RacePlan, { id, program }: RaceCase, outco
   } else if (!(state === 'held' ? mayBeHeld : state === 'waiting' && mayStall)) {
     faults.push(`the run stays ${state}: ${run?.reason}`);
   }
-  return { id, faults, state, wasHeld, isSkippedByRelease, hasGuessedWrongly: books.wrongGuesses.size > 0 };
-}
-
-/**
- * Whether a call with `added: 'run'` is a wait or follows a skip. A replay that awaited such a call
- * before it guessed would stop programs that finish on 0.8.0.
- */
-function mustGuess(program: Row): boolean {
-  const isRun = (node: RaceProgramNode): boolean => isCall(node) && node.added === 'run';
-  const followsSkip = (row: Row): boolean =>
-    row.some((node, at) => isCall(node) && node.added === 'skip' && nodesOf(row.slice(at)).some(isRun));
-  return nodesOf(program).some((node) => node.type === 'wait' && isRun(node)) || rowsOf(program).some(followsSkip);
+  return { id, faults, state, wasHeld, isSkippedByRelease };
 }

@@ -34,7 +34,6 @@ export interface Restart extends Deployment {
 
 export interface RacePlan {
   readonly seed: number;
-  readonly strict: boolean | 'exact';
   readonly hasDatabase: boolean;
   readonly first: Deployment;
   readonly restarts: readonly Restart[];
@@ -42,7 +41,6 @@ export interface RacePlan {
 }
 
 export interface RacePlanOptions {
-  readonly strict?: boolean | 'exact';
   /** `upgrade`: a released kit begins the runs. `rollback`: a released kit finishes them. */
   readonly kitChange?: 'upgrade' | 'rollback' | undefined;
   readonly shareOfShortFlows?: number;
@@ -53,8 +51,6 @@ interface CaseLimits extends Pick<RacePlanOptions, 'kitChange'> {
   readonly hasDatabase: boolean;
   readonly hasRollback: boolean;
   readonly hasSlowPromises: boolean;
-  /** All processes have `strict: 'exact'`. */
-  readonly isExact: boolean;
 }
 
 /** Versions of the processes of a world, by its seed. Half of the worlds have a rollback. */
@@ -68,7 +64,7 @@ const MINUTES_BETWEEN_RESTARTS = 3;
 const LAST_START_MINUTE = 17;
 
 export function planRaces(seed: number, count: number, options: RacePlanOptions = {}): RacePlan {
-  const { strict = false, kitChange, shareOfShortFlows = 0.5 } = options;
+  const { kitChange, shareOfShortFlows = 0.5 } = options;
   const random = new Random(seed);
   const versions: readonly number[] = HISTORIES[seed % HISTORIES.length]!;
   const deployments = versions.map((version, at): Deployment => ({
@@ -84,21 +80,19 @@ export function planRaces(seed: number, count: number, options: RacePlanOptions 
     isCrash: random.chance(0.6),
     moment: random.pick(['quiet', 'work', 'winner', 'winner'] as const),
   }));
-  const isExact = strict === 'exact' && kitChange === undefined;
   const limits = {
-    isExact,
     kitChange,
     shareOfShortFlows,
     hasDatabase: seed % 3 === 0,
     hasRollback: versions.some((version, at) => version < (versions[at - 1] ?? 0)),
-    hasSlowPromises: !excused('A promise takes more than 10 s', !isExact),
+    hasSlowPromises: !excused('A promise takes more than 10 s', kitChange !== undefined),
   };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `race case ${i}`, limits));
-  return { seed, strict, hasDatabase: limits.hasDatabase, first: deployments[0]!, restarts, cases };
+  return { seed, hasDatabase: limits.hasDatabase, first: deployments[0]!, restarts, cases };
 }
 
 function planCase(random: Random, id: string, limits: CaseLimits): RaceCase {
-  const { hasDatabase, hasRollback, hasSlowPromises, isExact, kitChange, shareOfShortFlows } = limits;
+  const { hasDatabase, hasRollback, hasSlowPromises, kitChange, shareOfShortFlows } = limits;
   const writer = new RaceProgramWriter(random, hasDatabase);
   const isShort = random.chance(shareOfShortFlows);
   const program = isShort ? writer.writeShort() : writer.write();
@@ -112,6 +106,6 @@ function planCase(random: Random, id: string, limits: CaseLimits): RaceCase {
   for (const version of random.chance(0.7) ? [2, 3] : []) {
     for (let left = random.between(1, 2); left > 0; left--) addChange(random, changedRows, writer, version);
   }
-  storeFragileWinners(program, hasRollback, isExact);
+  storeFragileWinners(program, hasRollback, kitChange !== undefined);
   return { id, program, startMinute: random.between(0, LAST_START_MINUTE) };
 }

@@ -5,7 +5,6 @@ import { playRaces } from './race-world.ts';
 import type { RaceWorldOptions } from './race-world.ts';
 
 export interface RaceSearchOptions extends Omit<RaceWorldOptions, 'log'> {
-  readonly strict: boolean | 'exact';
   /** Number of the case whose program and calls are printed. */
   readonly shownCase: string | undefined;
   /** The world has only the shown case. That is faster, but changes the timing. */
@@ -34,8 +33,6 @@ export class RaceSearch {
       `${count(({ state }) => state === 'held')} held at the end`,
       `${count(({ state }) => state !== 'held' && state !== 'finished')} otherwise unfinished`,
     ];
-    if (this.#options.strict !== 'exact')
-      parts.push(`${count(({ hasGuessedWrongly }) => hasGuessedWrongly)} with a wrong guess after a warning`);
     if (this.#options.releasedKit !== undefined)
       parts.push(`${count(({ isSkippedByRelease }) => isSkippedByRelease)} with a call that the release has skipped`);
     return `${this.#verdicts.length} cases with races: ${parts.join(', ')}`;
@@ -43,12 +40,12 @@ export class RaceSearch {
 
   /** With a released kit, plays the cases twice: through an upgrade, and through a rollback. */
   async play(seed: number, count: number): Promise<void> {
-    const { strict, shownCase, isAlone, releasedKit } = this.#options;
+    const { shownCase, isAlone, releasedKit } = this.#options;
     const shown = `race case ${shownCase}`;
     const print = (id: string | null, line: string): void => void ((id ?? shown) === shown && console.log(line));
     const log = shownCase === undefined ? undefined : print;
     for (const kitChange of releasedKit === undefined ? [undefined] : (['upgrade', 'rollback'] as const)) {
-      const plan = planRaces(seed, count, { strict, kitChange });
+      const plan = planRaces(seed, count, { kitChange });
       const cases = plan.cases.filter(({ id }) => !isAlone || id === shown);
       const verdicts = await playRaces({ ...plan, cases }, { ...this.#options, log });
       const wrong = verdicts.filter(({ faults }) => faults.length > 0);

@@ -96,7 +96,7 @@ class RaceWorld {
     }
     const commits = this.#db?.prepare('select effect from commits where id = ?');
     return cases.map((each) =>
-      judgeRace(this.#plan, each, {
+      judgeRace(each, {
         run: ends.get(each.id) ?? null,
         books: this.#books.get(each.id)!,
         commits: (commits?.all(each.id) ?? []).map(({ effect }) => String(effect)),
@@ -110,7 +110,7 @@ class RaceWorld {
   }
 
   async #start({ version, hasReleasedKit, isSlow, evictsRuns }: Deployment): Promise<void> {
-    const { strict, cases } = this.#plan;
+    const { cases } = this.#plan;
     const { judgedKit = kit, releasedKit = kit } = this.#options;
     const code = hasReleasedKit ? releasedKit : judgedKit;
     const main = async (options: kit.ServiceOptions): Promise<kit.Service> => {
@@ -131,11 +131,9 @@ class RaceWorld {
       };
       const orders = code.service('orders', {
         ...options,
-        ...(strict !== false && code === kit && { strict }),
         environment: {
           ...own,
           maxIdleBytes: evictsRuns ? 1 : undefined,
-          onDoubt: (cause, id) => this.#warn(id, cause),
           // The looks of an idle relay would take most of the time of a simulation.
           after: (ms, task) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         },
@@ -149,11 +147,6 @@ class RaceWorld {
     };
     this.#log(null, `version ${version} starts${hasReleasedKit ? ' with the released kit' : ''}`);
     this.#app = await this.#cluster.startProcess(main, { db: this.#db });
-  }
-
-  #warn(id: string, cause: string): void {
-    this.#log(id, `doubt: ${cause}`);
-    if (cause === 'guessed_order') this.#books.get(id)!.hasWarning = true;
   }
 
   #report(id: string, error: unknown): void {

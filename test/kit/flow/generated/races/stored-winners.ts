@@ -11,7 +11,7 @@ import { excused } from '../excuses.ts';
 import { isCall, nodesOf, rowsOf } from './race-programs.ts';
 import type { RaceNode, RaceProgramNode, Row } from './race-programs.ts';
 
-export function storeFragileWinners(program: Row, hasRollback: boolean, isExact: boolean): void {
+export function storeFragileWinners(program: Row, hasRollback: boolean, hasReleasedKit: boolean): void {
   const mayVanish = (node: RaceProgramNode): boolean =>
     isCall(node) && (node.until !== undefined || (hasRollback && node.since !== undefined));
   for (const row of rowsOf(program)) {
@@ -20,8 +20,8 @@ export function storeFragileWinners(program: Row, hasRollback: boolean, isExact:
       const isFragile =
         // A deploy or a rollback may shorten the loser.
         node.branches.flat().some(mayVanish) ||
-        // Any other replay guesses while such a wait is open.
-        (!isExact && nodesOf(program).some((each) => each.type === 'wait' && each.added === 'run')) ||
+        // A replay of 0.10.0 guesses while such a wait is open.
+        (hasReleasedKit && nodesOf(program).some((each) => each.type === 'wait' && each.added === 'run')) ||
         mayHastenLoser(node, program) ||
         (node.branches.some((branch) => isDelay(branch.at(-1)!)) && !beginsWithCall(row.slice(at + 1), mayVanish));
       if (excused('The winner of a race is not stored', isFragile)) node.isStored = true;

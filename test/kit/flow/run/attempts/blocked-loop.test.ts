@@ -61,12 +61,22 @@ test('a step and its undo block the loop, and each runs once', async () => {
   expect(String(started.app.errors.at(-1))).toContain('during the undo of pdf');
 });
 
-test('a step blocks the loop and fails, and gives up after its attempts', async () => {
+test('an optional step blocks the loop and fails, and gives up after its attempts', async () => {
   const started = await start((run, compute) =>
-    run.step('pdf', () => compute().then(() => Promise.reject(new Error('no font'))), { attempts: 3 }),
+    run.step('pdf', () => compute().then(() => Promise.reject(new Error('no font'))), { attempts: 3, optional: true }),
   );
   expect(await cluster.run(outcomeOf(started.app, '1'), LIMIT_MS)).toMatchObject({ message: 'no font' });
   expect(started.computed).toBe(3);
+});
+
+test('a step that has lost its owner by blocking the loop waits for an operator after its attempts', async () => {
+  const started = await start((run, compute) =>
+    run.step('pdf', () => compute().then(() => Promise.reject(new Error('no font'))), { attempts: 3 }),
+  );
+  await started.app.run(({ orders, flow }) => orders.startRun(flow, '1', null));
+  await cluster.advance('2m');
+  const run = await started.app.run(({ orders, flow }) => orders.run(flow, '1'));
+  expect([run, started.computed]).toMatchObject([{ stop: { kind: 'unknownOutcome', obstacle: 'noKey' } }, 3]);
 });
 
 test('a step blocks the loop of each instance, and runs at most once on each', async () => {

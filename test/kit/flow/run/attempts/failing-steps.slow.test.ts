@@ -30,7 +30,7 @@ async function start(): Promise<Service> {
   const orders = simService(cluster, 'orders', { onError: () => undefined });
   orders.flow(pay.name, async (run, isRefused?: boolean) => {
     await run.step('reserve', () => 1);
-    await run.step('charge', callBank, { attempts: Infinity, undo: callBank });
+    await run.step('charge', callBank, { attempts: Infinity, undo: callBank, undoRetryFor: '1h' });
     await run.waitFor('packed');
     if (isRefused === true) throw new Error('not packed');
   });

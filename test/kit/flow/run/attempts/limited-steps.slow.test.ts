@@ -1,4 +1,4 @@
-/** The key of an exact step does not grow old while the step only waits for a rate limit. */
+/** The key of a step does not grow old while the step only waits for a rate limit. */
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startRun } from '../../../../../src/kit/flow/requests.ts';
@@ -7,8 +7,6 @@ import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment } from '../../../sim.ts';
 import { ID, LedgerWorld, type Code } from '../../ledger-world.ts';
 import { WalletWorld, WITHDRAW } from '../journal/wallet-world.ts';
-
-const EXACT = { strict: 'exact' } as const;
 
 interface Attempt {
   readonly step: StepContext;
@@ -36,7 +34,7 @@ async function waitingStep(before: (attempt: Attempt) => unknown = () => undefin
     };
     return orders.flow('checkout', (run) => run.step('pay', pay, options));
   };
-  await world.up(code, EXACT);
+  await world.up(code);
   await world.call(() => quota.acquire());
   await world.start();
   await world.cluster.advance('25s');
@@ -56,10 +54,10 @@ test.each<[string, StepOptions]>([
   expect([await pass(), [...world.doubts]]).toEqual([['finished', 1], []]);
 });
 
-test('a step with an undo does not fail when its wait has outlasted retryFor', async () => {
-  const { world } = await waitingStep(undefined, { undo: () => undefined, retryFor: '30s' });
+test('a step that has only waited fails without an operator when its retryFor is over', async () => {
+  const { world, pass } = await waitingStep(undefined, { undo: () => undefined, retryFor: '30s' });
   await world.cluster.advance('2m');
-  expect((await world.order()).state).toBe('stuck');
+  expect(await pass(0)).toEqual(['failed', 0]);
 });
 
 test('a cancel after a day of waiting neither pays nor needs an operator', async () => {
@@ -70,22 +68,33 @@ test('a cancel after a day of waiting neither pays nor needs an operator', async
 });
 
 test.each<[string, (attempt: Attempt) => unknown]>([
-  ['has read its key', ({ step }) => step.key],
-  ['has read its key in the first attempt only', ({ step, number }) => number === 1 && step.key],
+  ['has done nothing else', () => null],
+  ['has started a run', ({ orders }) => orders.startRun({ name: 'other' }, ID, null)],
   ['has failed otherwise before', ({ number }) => number === 1 && Promise.reject(new Error('no response'))],
-  ['has got another permit', ({ orders }) => orders.rateLimit('mail', { limit: 9, interval: '1s' }).acquire()],
-  ['has tried another permit', ({ orders }) => orders.rateLimit('mail', { limit: 9, interval: '1s' }).tryAcquire()],
   ['has made a transaction of keys', ({ orders }) => orders.transact((tx) => tx.put('paid', 1), { once: 'own' })],
   ['has made a transaction of the database', ({ orders }) => orders.tx(() => undefined, { once: 'own' })],
-  ['has executed a run', ({ orders }) => orders.execute({ name: 'other' }, ID, null)],
-  ['has started a run', ({ orders }) => orders.startRun({ name: 'other' }, ID, null)],
-  [
-    'has a branch that reads the key after the refusal',
-    ({ step, world, number }) => void (number === 1 && world.delay(15_000).then(() => step.key)),
-  ],
-])('a step that %s waits for an operator', async (_, before) => {
-  const { pass } = await waitingStep(before);
+])('a step that %s waits for an operator if it has read its key', async (_, before) => {
+  const keyed = await waitingStep((attempt) => attempt.step.key && before(attempt));
+  expect(await keyed.pass()).toEqual(['stuck', 0]);
+  const unguarded = await waitingStep(before);
+  expect(await unguarded.pass()).toEqual(['finished', 1]);
+});
+
+test('a step that has read its key in its first attempt only waits for an operator', async () => {
+  const { pass } = await waitingStep(({ step, number }) => number === 1 && step.key);
   expect(await pass()).toEqual(['stuck', 0]);
+});
+
+test('an irreversible step without a key has not only waited if a transaction ends during its wait', async () => {
+  const pay = ({ orders }: Attempt): unknown => orders.transact((tx) => tx.put('paid', 1), { once: 'own' });
+  const { pass } = await waitingStep(pay, { irreversible: true });
+  expect(await pass()).toEqual(['stuck', 0]);
+});
+
+test('a step that has got another permit before its wait has still only waited', async () => {
+  const mail = ({ orders }: Attempt): unknown => orders.rateLimit('mail', { limit: 9, interval: '1s' }).acquire();
+  const { pass } = await waitingStep(mail, { irreversible: true });
+  expect(await pass()).toEqual(['finished', 1]);
 });
 
 test.each([
@@ -102,8 +111,10 @@ test.each([
       await mails.acquire();
       return payment;
     };
-    return orders.flow('checkout', (run) => run.step('pay', pay, { undo: ({ result }) => void undone.push(result) }));
-  }, EXACT);
+    return orders.flow('checkout', (run) =>
+      run.step('pay', pay, { retryFor: '1d', undo: ({ result }) => void undone.push(result) }),
+    );
+  });
   await world.call(() => mails.acquire());
   await world.start();
   await world.cluster.advance('11s');
@@ -115,24 +126,24 @@ test.each([
 test('a step waits for an operator if its owner has crashed, since that attempt may have paid', async () => {
   const { world, code, pass } = await waitingStep();
   world.crash();
-  await world.up(code, EXACT);
+  await world.up(code);
   await world.cluster.advance('25s');
   expect(await pass()).toEqual(['stuck', 0]);
 });
 
-test('a step that spends its permits one by one does not send its first mail again each day', async () => {
+test('a step with a key that spends its permits one by one does not send its first mail again each day', async () => {
   const world = await LedgerWorld.create();
   const mails: string[] = [];
   await world.up((orders) => {
     const quota = orders.rateLimit('mails', { limit: 1, interval: '1d' });
-    const send = async (): Promise<void> => {
-      for (const to of ['ada', 'bob']) await quota.acquire().then(() => mails.push(to));
+    const send = async ({ key }: StepContext): Promise<void> => {
+      for (const to of ['ada', 'bob']) await quota.acquire().then(() => mails.push(`${to} ${key}`));
     };
     return orders.flow('checkout', (run) => run.step('send', send));
-  }, EXACT);
+  });
   await world.start();
   for (let day = 0; day < 3; day++) await world.cluster.advance('25s').then(() => world.cluster.skip('1d'));
-  expect([(await world.order()).state, mails]).toEqual(['stuck', ['ada']]);
+  expect([(await world.order()).state, mails]).toEqual(['stuck', [expect.stringMatching(/^ada /u)]]);
 });
 
 test.each([
@@ -144,7 +155,7 @@ test.each([
     quota = shop.rateLimit('bank', { limit: 1, interval: '2d' });
     return shop.flow(WITHDRAW, (run) => run.step('pay', () => quota.acquire()));
   };
-  const world = await WalletWorld.create(declare, { ...EXACT, hasDatabase: false });
+  const world = await WalletWorld.create(declare, { hasDatabase: false });
   onTestFinished(() => world.cluster.close());
   await world.call(() => quota.acquire());
   world.crash();
@@ -170,8 +181,10 @@ test('a cancel repeats a step that has paid with a permit after a refusal, so it
       return 'payment';
     };
     const mails = orders.rateLimit('mails', { limit: 1, interval: '40s' });
-    return orders.flow('checkout', (run) => run.step('pay', pay, { undo: ({ result }) => void undone.push(result) }));
-  }, EXACT);
+    return orders.flow('checkout', (run) =>
+      run.step('pay', pay, { retryFor: '1d', undo: ({ result }) => void undone.push(result) }),
+    );
+  });
   await world.call(({ orders }) =>
     Promise.all([quota.acquire(), orders.rateLimit('mails', { limit: 1, interval: '40s' }).acquire()]),
   );

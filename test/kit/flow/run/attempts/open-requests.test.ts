@@ -6,7 +6,7 @@ import { CircuitBreaker } from '../../../../../src/kit/http/circuit-breaker.ts';
 import { HttpClient } from '../../../../../src/kit/http/http-client.ts';
 import { NonRetryableError } from '../../../../../src/kit/index.ts';
 import type { Flows } from '../../../../../src/kit/flow/flows.ts';
-import type { Run, StepOptions } from '../../../../../src/kit/flow/types.ts';
+import type { Run, StepContext, StepOptions } from '../../../../../src/kit/flow/types.ts';
 import { KitMetrics } from '../../../../../src/kit/health/metrics.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment, runWithSockets } from '../../../sim.ts';
@@ -26,6 +26,7 @@ let http: HttpClient;
 let reactions: Record<string, Reaction[]>;
 
 const TIMEOUT_MS = 1000;
+const OPTIONAL = { attempts: 2, optional: true, undo: undefined };
 
 beforeEach(async () => {
   world = await FlowWorld.create(37);
@@ -82,7 +83,7 @@ const respond: typeof fetch = (url, { method, headers } = {}) => {
 };
 
 /** Runs a flow with one step that fails, and returns the error that the flow has caught. */
-async function failure(step: () => Promise<unknown>, options: StepOptions = { attempts: 1 }): Promise<unknown> {
+async function failure(step: (attempt: StepContext) => Promise<unknown>, options: StepOptions): Promise<unknown> {
   const { cluster, caller, id } = world;
   let caught: unknown;
   await world.owner((flows) => {
@@ -104,24 +105,26 @@ async function failure(step: () => Promise<unknown>, options: StepOptions = { at
   return caught;
 }
 
-test('a request of a parallel branch has the same key in each attempt', async () => {
-  reactions = { 'POST /charges': ['refused', 'refused'] };
-  const step = (): Promise<unknown> =>
-    Promise.all([http.post('/charges'), http.get('/stock').then(() => http.post('/parcels'))]);
+test('a step is repeated beyond its attempts after the write of a parallel branch', async () => {
+  reactions = { 'POST /charges': ['refused', 'refused', 402] };
+  const step = ({ key }: StepContext): Promise<unknown> =>
+    Promise.all([
+      http.post('/charges'),
+      http.get('/stock').then(() => http.post('/parcels', null, { idempotencyKey: `${key}/2` })),
+    ]);
   await failure(step, { attempts: 2 });
   expect(effects).toEqual(['POST /parcels step/2', 'POST /refunds step/undo']);
 });
 
 test('a refund follows its charge if the step has failed with another request', async () => {
   reactions = { 'POST /charges': ['lost'], 'GET /charges/1': ['lost'] };
-  const error = await failure(async () => {
+  await failAfter(async () => {
     try {
       await http.post('/charges');
     } catch {
       await http.get('/charges/1');
     }
   });
-  expect(error).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
   expect(effects).toEqual(['POST /charges step', 'POST /refunds step/undo']);
 });
 
@@ -164,7 +167,7 @@ test('a step that catches all errors of a receiver is undone after ten repetitio
 
 test('a refund follows a charge with an idempotency key of its own', async () => {
   reactions = { 'POST /charges': ['lost'], 'POST /parcels': ['refused', 'refused'] };
-  await failure(() =>
+  await failAfter(() =>
     Promise.all([
       http.post('/charges', null, { idempotencyKey: 'step-charge' }),
       http.post('/parcels', null, { idempotencyKey: 'step-parcel' }),
@@ -173,28 +176,34 @@ test('a refund follows a charge with an idempotency key of its own', async () =>
   expect(effects.indexOf('POST /refunds step/undo')).toBe(2);
 });
 
-test('a charge that was never sent is not made for its refund', async () => {
-  reactions = { 'POST /charges': ['refused', 'refused'] };
+test('a request that was never sent is no lost response, so a later 401 is a refusal', async () => {
+  reactions = { 'POST /charges': ['refused', 'refused', 401] };
   const error = await failure(() => http.post('/charges'), { attempts: 2 });
-  expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'none' });
+  expect(error).toMatchObject({ cause: { details: { status: 401 } } });
   expect(effects).toEqual(['POST /refunds step/undo']);
 });
 
-test('a step that leaves an endless loop of requests fails all the same', async () => {
+test('the error of an optional step whose requests were never sent says that it has had no effect', async () => {
+  reactions = { 'POST /charges': ['refused', 'refused'] };
+  const error = await failure(() => http.post('/charges'), OPTIONAL);
+  expect([error, effects]).toMatchObject([{ code: 'ERR_UNAVAILABLE', outcome: 'none' }, []]);
+});
+
+test('an optional step that leaves an endless loop of requests fails all the same', async () => {
   let isOver = false;
   const poll = async (): Promise<void> => {
     while (!isOver) await http.get('/charges/1');
   };
   const step = (): Promise<unknown> => Promise.all([poll(), Promise.reject(new NonRetryableError('no'))]);
-  expect(await failure(step)).toMatchObject({ message: 'no' });
+  expect(await failure(step, OPTIONAL)).toMatchObject({ message: 'no' });
   isOver = true;
 });
 
-test('the outcome of a step is unknown if one of its attempts may take effect later', async () => {
+test('the outcome of an optional step is unknown if one of its attempts may take effect later', async () => {
   reactions = { 'POST /charges': ['lost', 'refused'] };
-  const error = await failure(() => http.post('/charges'), { attempts: 2 });
+  const error = await failure(() => http.post('/charges'), OPTIONAL);
   expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'unknown' });
-  expect(effects).toEqual(['POST /charges step', 'POST /refunds step/undo']);
+  expect(effects).toEqual(['POST /charges step']);
 });
 
 test('the outcome of a step is unknown if its error does not come from an HTTP client', async () => {
@@ -208,9 +217,10 @@ test('a charge that an earlier owner may have sent is repeated before its refund
   reactions = { 'POST /charges': ['lost', 'refused', 'refused', 200] };
   const { cluster, caller, id } = world;
   const declare = (flows: Flows): void => {
-    flows.declare('pay', (run) =>
-      run.step('step', () => http.post('/charges'), { attempts: 2, undo: () => http.post('/refunds') }),
-    );
+    flows.declare('pay', async (run) => {
+      await run.step('step', () => http.post('/charges'), { attempts: 2, undo: () => http.post('/refunds') });
+      throw new Error('not packed');
+    });
   };
   const first = await world.owner(declare);
   await cluster.run(caller.flows.startRun('pay', id, undefined));
@@ -233,11 +243,10 @@ test('status 409 after a lost request is repeated, because that request may be i
   expect(reactions['POST /charges']).toEqual([]);
 });
 
-test('status 409 after a lost request is a refusal in the last attempt', async () => {
-  reactions = { 'POST /charges': ['lost', ...Array.from({ length: 20 }, () => 409)] };
+test('status 409 after a lost request is no refusal in the last attempt either', async () => {
+  reactions = { 'POST /charges': ['lost', ...Array.from({ length: 5 }, () => 409), 402] };
   const error = await failure(() => http.post('/charges'), { attempts: 4 });
-  expect(error).toMatchObject({ cause: { details: { status: 409 } } });
-  expect(reactions['POST /charges']).toHaveLength(17);
+  expect(error).toMatchObject({ cause: { details: { status: 402 } } });
 });
 
 test('status 409 is a refusal at once if no other request was sent', async () => {

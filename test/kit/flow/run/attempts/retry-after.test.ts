@@ -57,7 +57,7 @@ test('an undo that wraps the error waits as well, and operators see why', async 
 test.each(['soon', '-5', '1.5e9'])('Retry-After: %s is ignored', async (value) => {
   limitBank(429, { 'retry-after': value });
   const app = await startFlow(cluster, (run, _input, { bank }) =>
-    run.step('charge', () => bank.post('/charges'), { attempts: 2 }),
+    run.step('charge', () => bank.post('/charges'), { attempts: 2, optional: true }),
   );
   expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ details: { status: 429 } });
 });

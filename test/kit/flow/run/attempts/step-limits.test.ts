@@ -47,6 +47,7 @@ test('a timeout ends the calls of httpClient', async () => {
     run.step('charge', () => bank.post('/charges').catch((each: unknown) => (error = each)), {
       timeout: '1s',
       attempts: 1,
+      optional: true,
     }),
   );
   expect(await cluster.run(outcomeOf(app, '1'), 5000)).toMatchObject({ code: 'ERR_TIMEOUT' });
@@ -59,10 +60,11 @@ test('a step that has timed out is repeated before its undo, also if it refuses 
     events.push('charge') > 2
       ? 'receipt'
       : new Promise((_, reject) => signal.addEventListener('abort', () => reject(new NonRetryableError('aborted'))));
-  const app = await startFlow(cluster, (run) =>
-    run.step('charge', charge, { timeout: '1s', attempts: 1, undo: ({ result }) => events.push(result) }),
-  );
-  expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
+  const app = await startFlow(cluster, async (run) => {
+    await run.step('charge', charge, { timeout: '1s', retryFor: '1m', undo: ({ result }) => events.push(result) });
+    throw new Error('sold out');
+  });
+  expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'sold out' });
   expect(events).toEqual(['charge', 'charge', 'charge', 'receipt']);
 });
 
@@ -74,7 +76,7 @@ test('an undo waits for a function that goes on after its timeout, also if a lat
       await delay(8000);
       events.push('charged');
     };
-    return run.step('charge', charge, { timeout: '1s', undo: () => events.push('refunded') });
+    return run.step('charge', charge, { timeout: '1s', retryFor: '1m', undo: () => events.push('refunded') });
   });
   expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'declined' });
   expect(events).toEqual(['charged', 'refunded']);
@@ -112,7 +114,7 @@ test('the calls of an attempt that has timed out throw, begin no step, and take 
 test('an undo that hangs is repeated after the timeout of its step', async () => {
   const undo = (): unknown => (times.push(cluster.now) < 3 ? never() : null);
   const app = await startFlow(cluster, async (run) => {
-    await run.step('charge', () => null, { timeout: '1s', retryFor: 0, undo });
+    await run.step('charge', () => null, { timeout: '1s', retryFor: 0, undo, undoRetryFor: '1m' });
     throw new Error('sold out');
   });
   expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'sold out' });
@@ -133,11 +135,11 @@ test('attempts ends the retries before retryFor does', async () => {
 });
 
 test.each([
-  ['handoff', 20_000, 22_000],
-  // The run stores its time whenever that has doubled.
-  ['crash', 20_000, 42_000],
-])('retryFor continues after a %s, and the days without an owner do not count', async (kind, least, most) => {
-  const work = (run: Run): unknown => run.step('charge', fail, { retryFor: '60s', maxPause: '1s' });
+  ['handoff', false, 20_000, 22_000],
+  // The run stores its time whenever that has doubled. Without `optional`, a crash guards the step.
+  ['crash', true, 20_000, 42_000],
+])('retryFor continues after a %s, and the days without an owner do not count', async (kind, optional, least, most) => {
+  const work = (run: Run): unknown => run.step('charge', fail, { retryFor: '60s', maxPause: '1s', optional });
   const first = await startFlow(cluster, work);
   await first.run(({ orders, flow }) => orders.startRun(flow, '1', null));
   await cluster.until(() => times.length > 0, 'the step has failed');
@@ -168,11 +170,12 @@ test('the listing names a step that hangs until it fails, and then its undo that
 });
 
 test.each<StepOptions>([{ timeout: 0 }, { timeout: '30d' }, { maxPause: 'soon' }, { retryFor: Number.NaN }])(
-  'the options %j are refused',
+  'the options %j hold the run',
   async (options) => {
     const app = await startFlow(cluster, (run) => run.step('charge', fail, options));
-    const details = { option: Object.keys(options)[0] };
-    expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', details });
+    await app.run(({ orders, flow }) => orders.startRun(flow, '1', null));
+    await cluster.advance('15s');
+    expect(await reasonOfRun()).toMatch(new RegExp(`^the code has a bug: .*${Object.keys(options)[0]}`, 'u'));
     expect(times).toEqual([]);
   },
 );

@@ -36,7 +36,7 @@ test.each<[string, (orders: Service) => Promise<unknown>, number, number]>([
   const minuteOf = (time: number): number => Math.abs(Math.round((time - placedAt) / 60_000));
   const worker = await cluster.startProcess(
     async (options) => {
-      const orders = service('orders', { ...options, strict: 'exact' });
+      const orders = service('orders', options);
       orders.flow(EXPIRE, async (run) => {
         minutes.accepted.push(minuteOf(run.acceptedAt));
         await run.sleep(new Date(run.acceptedAt + 15 * 60_000), { name: 'time to pay' });

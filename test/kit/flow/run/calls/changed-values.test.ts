@@ -25,12 +25,14 @@ const order = (): Order => ({ total: 100, items: ['cup', 'pen'] });
 /** Ways in which a flow gets an order. The journal stores each of them again during the undo. */
 const SOURCES: Record<string, (run: Run<Order>, input: Order, undo: () => unknown) => Order | Promise<Order>> = {
   input: (_run, input) => input,
-  'result of a step': (run, _input, undo) => run.step('read', order, { undo }),
+  'result of a step': (run, _input, undo) => run.step('read', order, { undo, undoRetryFor: '1h' }),
   'field of an error': (run, _input, undo) => {
     const read = (): never => {
       throw Object.assign(new NonRetryableError('changed'), { order: order() });
     };
-    return run.step('read', read, { undo }).catch((error: { readonly order: Order }) => error.order);
+    return run
+      .step('read', read, { undo, undoRetryFor: '1h' })
+      .catch((error: { readonly order: Order }) => error.order);
   },
 };
 
@@ -47,7 +49,7 @@ test.each(Object.keys(SOURCES))(
     const app = await startFlow<Order>(cluster, async (run, input) => {
       const changed = await SOURCES[source]!(run, input, refund);
       total = changed.total -= 30;
-      if (source === 'input') await run.step('charge', () => total, { undo: refund });
+      if (source === 'input') await run.step('charge', () => total, { undo: refund, undoRetryFor: '1h' });
       throw new Error('no courier');
     });
     const outcome = outcomeOf(app, '1', order());
@@ -90,7 +92,7 @@ test('a caller changes its object directly after the call, and the run gets the 
       calls.push(call());
     }
     shared.total = 0;
-    return Promise.all(calls).then(([, b]) => Promise.all([orders.execute(flow, 'a', null), b]));
+    return Promise.all(calls).then(([, b]) => Promise.all([orders.execute(flow, 'a', { total: 1 }), b]));
   });
   expect(results).toEqual([
     [1, { total: 3 }],

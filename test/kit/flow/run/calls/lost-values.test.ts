@@ -118,15 +118,20 @@ test.each([
   expect(undos).toBe(0);
 });
 
-test('an input, a message and a state with a lost part are refused', async () => {
+test('an input and a message with a lost part are refused, and such a state holds its run', async () => {
   const lost = { items: new Set(['cup']) };
   const app = await startFlow(cluster, (run) => run.continueAsNew(lost));
   const sent = app.call(({ orders, flow }) => orders.send(flow, '1', 'add', lost)).catch((error: unknown) => error);
-  const errors = await cluster.run(Promise.all([outcomeOf(app, '2', lost), sent, outcomeOf(app, '3')]));
+  const errors = await cluster.run(Promise.all([outcomeOf(app, '2', lost), sent]));
   expect(errors).toMatchObject(
-    ['input', 'data', 'state'].map((what) => ({
+    ['input', 'data'].map((what) => ({
       code: 'ERR_INVALID_ARGUMENT',
       message: `${what} cannot be stored as JSON: "items" is a Set`,
     })),
   );
+  await app.run(({ orders, flow }) => orders.startRun(flow, '3', null));
+  await cluster.advance('5s');
+  expect(await app.run(({ orders, flow }) => orders.run(flow, '3'))).toMatchObject({
+    stop: { kind: 'mistake', problem: 'state cannot be stored as JSON: "items" is a Set' },
+  });
 });

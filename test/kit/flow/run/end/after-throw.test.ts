@@ -90,7 +90,7 @@ test('the failure is stored while an unknown outcome is learnt, and holds under 
   expect(await describeRun()).toMatchObject({ state: 'failed' });
 });
 
-test('the first call after a caught continueAsNew is reported, and executed', async () => {
+test('the first call after a caught continueAsNew holds the run, and is not executed', async () => {
   const { cluster, caller, id } = world;
   const owner = await world.owner((flows) =>
     flows.declare('billing', async (run, month: number) => {
@@ -101,7 +101,11 @@ test('the first call after a caught continueAsNew is reported, and executed', as
       }
     }),
   );
-  await cluster.run(caller.flows.execute('billing', id, 1));
-  expect(calls).toEqual(['remind', 'charge again']);
+  await cluster.run(caller.flows.startRun('billing', id, 1));
+  await cluster.advance('1s');
+  expect([await cluster.run(caller.flows.describe('billing', id)), calls]).toMatchObject([
+    { state: 'held', stop: { kind: 'mistake' } },
+    [],
+  ]);
   expect(owner.errors).toMatchObject([{ message: expect.stringContaining('calls remind after continueAsNew') }]);
 });

@@ -79,10 +79,14 @@ describe('a transaction with an undo', () => {
     );
   });
 
-  test('is undone if it was committed, and the run has no room for its result', async () => {
+  test('holds its run if there is no room for its result, and is undone after a cancel', async () => {
     const large = (tx: Transaction): Promise<string> => book('reserve')(tx).then(() => 'x'.repeat(1_100_000));
     const app = await startFlow(cluster, (run) => run.tx('reserve', large, RELEASE), { db });
-    expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ code: 'ERR_TOO_LARGE' });
+    const outcome = outcomeOf(app, '1');
+    await cluster.advance('5s');
+    expect([await stateOf(app), booked()]).toEqual(['held', ['reserve']]);
+    await app.run(({ orders, flow }) => orders.cancel(flow, '1'));
+    await cluster.run(outcome);
     expect(booked()).toEqual(['reserve', 'release']);
   });
 
@@ -126,9 +130,14 @@ describe('a transaction with an undo', () => {
     expect([await stateOf(app), booked()]).toEqual(['failed', ['reserve', 'release']]);
   });
 
-  test('is refused if the undo is no function', async () => {
+  test('holds its run if the undo is no function', async () => {
     const app = await startFlow(cluster, (run) => run.tx('reserve', book('reserve'), { undo: 'x' as never }), { db });
-    expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'undo of reserve must be a function' });
+    await app.run(({ orders, flow }) => orders.startRun(flow, '1', null));
+    await cluster.advance('5s');
+    expect(await app.run(({ orders, flow }) => orders.run(flow, '1'))).toMatchObject({
+      state: 'held',
+      stop: { kind: 'mistake', problem: 'undo of reserve must be a function' },
+    });
     expect(booked()).toEqual([]);
   });
 });

@@ -27,13 +27,14 @@ const pay =
         return world.bank.book(key, 1);
       };
       await run.step('charge', charge, { attempts: 2, undo: ({ key }) => world.bank.book(key, -1) });
+      throw new Error('no courier');
     });
   };
 
 const bookings = async (): Promise<readonly number[]> => {
   const { caller, cluster, id, bank } = world;
   const failure = cluster.run(caller.flows.execute('pay', id, undefined).catch((error: unknown) => error));
-  expect(await failure).toMatchObject({ message: 'no connection' });
+  expect(await failure).toMatchObject({ message: 'no courier' });
   return [...bank.bookings.values()];
 };
 
@@ -119,7 +120,7 @@ test('an owner that stops does not wait for an undo that fails', async () => {
         attempts++;
         if (isClosed) throw new Error('the bank is closed');
       };
-      await run.step('charge', () => null, { undo });
+      await run.step('charge', () => null, { undo, undoRetryFor: '1h' });
       throw new Error('declined');
     });
   };

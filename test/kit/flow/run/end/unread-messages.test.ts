@@ -56,7 +56,7 @@ test('a payment that arrives during the undos is reported, and stays in kit_runs
   expect(await describeRun(app)).toMatchObject({ state: 'failed', unreadMessages });
 });
 
-test('a run that succeeds with 170 large unread messages records them, and leaves no key', async () => {
+test('a run that succeeds with 170 large unread messages records and reports them, and leaves no key', async () => {
   const world = await createWorld();
   const { caller, id } = world;
   await cluster.run(caller.flows.startRun('wait', id, null));
@@ -71,7 +71,7 @@ test('a run that succeeds with 170 large unread messages records them, and leave
     isDataShortened: true,
   });
   expect(JSON.stringify(run).length).toBeLessThan(4096);
-  expect([owner.errors, await openKeys()]).toEqual([[], []]);
+  expect([owner.errors, await openKeys()]).toMatchObject([[{ details: { unread: 170 } }], []]);
 });
 
 test('a message that arrives just before the last commit is reported', async () => {

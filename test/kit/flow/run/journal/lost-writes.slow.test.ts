@@ -118,7 +118,7 @@ describe('an open run', () => {
       await run.waitFor('approved');
       await steps.debit();
       await run.step('check', () => null);
-      if (!isReady) await run.step('pause', () => new Promise(() => undefined), { added: 'run' });
+      await run.step('pause', () => (isReady ? null : new Promise(() => undefined)));
       return await (next === 'step' ? steps.pay() : run.child(child, 'payout', 1));
     });
     await send('approved');
@@ -543,7 +543,10 @@ describe('a cancelled run', () => {
   test.for(['before', 'after'])('repeats a lost undo: snapshot %s the debit', async (moment) => {
     let isDown = true;
     const { world, send, started, cancel, retry, books } = await open(async (run, steps) => {
-      await run.step('reserve', () => null, { undo: () => (isDown ? Promise.reject(new Error('down')) : null) });
+      await run.step('reserve', () => null, {
+        undo: () => (isDown ? Promise.reject(new Error('down')) : null),
+        undoRetryFor: '1h',
+      });
       await usual(run, steps, 0);
     });
     await send('approved');
@@ -665,7 +668,10 @@ test('a service without a database stores no writes in its journals', async () =
 test('the retry of a lost undo goes on until the undo changes its key again', async () => {
   const bank = { isDown: true };
   const { world, started, cancel, retry, books } = await open(async (run, { shop }) => {
-    await run.step('open', () => null, { undo: () => (bank.isDown ? Promise.reject(new Error('down')) : null) });
+    await run.step('open', () => null, {
+      undo: () => (bank.isDown ? Promise.reject(new Error('down')) : null),
+      undoRetryFor: '1h',
+    });
     await run.step('credit', ({ key }) => add(shop, 30, key), {
       undo: ({ key }) => shop.transact((tx) => tx.add('wallet', -30, { min: 0 }), { once: key }),
     });
@@ -690,7 +696,10 @@ test.each(['ended', 'open'])('the retry of a lost undo that was %s fails without
       outside.isRefunded = true;
       if (state === 'open' && outside.isDown) throw new Error('down');
     };
-    await run.step('open', () => null, { undo: () => (outside.isDown ? Promise.reject(new Error('down')) : null) });
+    await run.step('open', () => null, {
+      undo: () => (outside.isDown ? Promise.reject(new Error('down')) : null),
+      undoRetryFor: '1h',
+    });
     await run.step('debit', ({ key }) => add(shop, -30, key), { undo: refund });
     await run.waitFor('end');
   });

@@ -20,7 +20,7 @@ import { kitEnvironment } from '../../../sim.ts';
 
 export const WITHDRAW: Flow<number, unknown> = { name: 'withdraw' };
 
-export interface WorldOptions extends Pick<ServiceOptions, 'strict' | 'keepRuns'> {
+export interface WorldOptions extends Pick<ServiceOptions, 'keepRuns'> {
   readonly seed?: number;
   readonly hasDatabase?: boolean;
   readonly keepRevisions?: number;
@@ -47,7 +47,7 @@ export class WalletWorld {
       async (given) => {
         const onError = (error: unknown): void => void world.reports.push(String(error));
         const environment = { ...given.environment!, onDoubt: () => undefined };
-        const shop = service('shop', { ...given, strict: true, ...others, environment, onError });
+        const shop = service('shop', { ...given, ...others, environment, onError });
         declare(shop);
         await shop.start();
         return shop;

@@ -5,13 +5,13 @@ import { repairRun } from '../../../../../src/kit/flow/repair/repair-calls.ts';
 import { sendMessage } from '../../../../../src/kit/flow/requests.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { continueRun } from '../../../../../src/kit/flow/run/replay/decisions.ts';
-import type { ServiceOptions } from '../../../../../src/kit/index.ts';
 import { simCluster } from '../../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../../sim.ts';
 import { Bank, openRuns, startOrders } from './flow-versions.ts';
 import type { FlowCode, OrdersApp } from './flow-versions.ts';
 
+const APPROVAL = ['wait/approval/1'];
 const ORDER = { service: 'orders', flow: 'checkout', id: '1' };
 
 let cluster: SimCluster;
@@ -29,16 +29,10 @@ afterEach(() => {
 });
 
 /** The first deploy also starts the run. */
-async function deploy(
-  work: FlowCode['work'],
-  more: Pick<ServiceOptions, 'strict'> = {},
-  removed?: string[],
-): Promise<void> {
+async function deploy(work: FlowCode['work'], removed?: string[]): Promise<void> {
   const isFirst = app === null;
   if (app?.state === 'running') await app.run(({ orders }) => orders.close());
-  app = await cluster.startProcess((options) =>
-    startOrders({ ...options, ...more }, { checkout: { work, removed } }, isFirst),
-  );
+  app = await cluster.startProcess((options) => startOrders(options, { checkout: { work, removed } }, isFirst));
   if (isFirst) await app.run(({ orders, flows }) => orders.startRun(flows['checkout']!, '1'));
   await cluster.advance('4s');
 }
@@ -49,7 +43,16 @@ async function send(message: string): Promise<void> {
   await cluster.advance('12s');
 }
 
-test('after a rollback that removes an open added wait, the added step behind it is executed', async () => {
+async function expectHold(reason: string): Promise<void> {
+  expect(await openRuns(cluster)).toMatchObject([{ state: 'held', reason: expect.stringContaining(reason) }]);
+}
+
+async function decide(name: string, added: 'run' | 'skip'): Promise<void> {
+  await cluster.run(continueRun(cluster.client(), ORDER, { steps: [{ name, added }] }));
+  await cluster.advance('25s');
+}
+
+test('once a rollback declares an open added wait as removed, the added step behind it is executed', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const pay = async (): Promise<void> => {
       await step('order');
@@ -63,11 +66,12 @@ test('after a rollback that removes an open added wait, the added step behind it
   await send('packed');
   await deploy(work);
   await send('wake');
-  await cluster.advance('12s');
+  await expectHold('check fraud');
+  await deploy(work, APPROVAL);
   expect(bank.bookingsOf('1')).toEqual(['order', 'check fraud', 'pay']);
 });
 
-test('a replay that leaves out an elapsed sleep finishes, although an added listener follows that sleep', async () => {
+test('code that leaves out an elapsed sleep before an added listener holds the run until the sleep is removed', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const pack = step('pack', { ms: 900 }).then(() => run.waitFor('packed'));
     await step('notify');
@@ -78,7 +82,8 @@ test('a replay that leaves out an elapsed sleep finishes, although an added list
   await deploy(work);
   await deploy(work);
   await send('packed');
-  await cluster.advance('25s');
+  await expectHold('sleep/due');
+  await deploy(work, ['sleep/due']);
   expect(bank.bookingsOf('1').toSorted()).toEqual(['notify', 'pack', 'ship']);
 });
 
@@ -98,7 +103,7 @@ test('an added step gets its result while the result of an added wait is not due
   expect(bank.bookingsOf('1')).toEqual(['check stock', 'ship']);
 });
 
-test('in an exact replay, a skip in one branch does not prove a skip in another branch', async () => {
+test('a skip in one branch does not prove a skip in another branch', async () => {
   let release = 1;
   const work: FlowCode['work'] = async ({ run, step }) => {
     const pay = async (): Promise<void> => {
@@ -113,31 +118,27 @@ test('in an exact replay, a skip in one branch does not prove a skip in another 
     };
     await Promise.all([pay(), pack()]);
   };
-  const options = { strict: 'exact' } as const;
-  await deploy(work, options);
+  await deploy(work);
   app!.crash();
   release++;
-  await deploy(work, options);
+  await deploy(work);
   await cluster.advance('40s');
   expect(bank.bookingsOf('1')).toEqual(['order', 'pack']);
 });
 
-test.each([false, 'exact'] as const)(
-  'a late message for an added wait that has lost a race does not win its replay (strict: %s)',
-  async (strict) => {
-    const work: FlowCode['work'] = async ({ run, step, own }) => {
-      const veto = own(300).then(() => step('veto'));
-      const winner = await Promise.race([veto, run.waitFor('approval', { added: 'run' })]);
-      await run.waitFor('packed');
-      await step(winner === 'veto' ? 'refuse' : 'pay');
-    };
-    await deploy(work, { strict });
-    await deploy(work, { strict });
-    await send('approval');
-    await send('packed');
-    expect(bank.bookingsOf('1')).toEqual(['veto', 'refuse']);
-  },
-);
+test('a late message for an added wait that has lost a race does not win its replay', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own }) => {
+    const veto = own(300).then(() => step('veto'));
+    const winner = await Promise.race([veto, run.waitFor('approval', { added: 'run' })]);
+    await run.waitFor('packed');
+    await step(winner === 'veto' ? 'refuse' : 'pay');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('approval');
+  await send('packed');
+  expect(bank.bookingsOf('1')).toEqual(['veto', 'refuse']);
+});
 
 test.each(['run', 'skip'] as const)(
   "an interrupted step with added: '%s' that has lost a race does not win its replay",
@@ -156,7 +157,7 @@ test.each(['run', 'skip'] as const)(
   },
 );
 
-test('code that now awaits an open added wait before a finished step continues with its message', async () => {
+test('code that now awaits an open added wait before a finished step holds the run', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const approval = run.waitFor('approval', { added: 'run' });
     if (!isFirstVersion) await approval;
@@ -166,10 +167,11 @@ test('code that now awaits an open added wait before a finished step continues w
   await deploy(work);
   await deploy(work);
   await send('approval');
-  expect(bank.bookingsOf('1')).toEqual(['pack', 'ship']);
+  await expectHold('before it asks for pack');
+  expect(bank.bookingsOf('1')).toEqual(['pack']);
 });
 
-test('an exact run is held if an added step behind a promise may or may not replace a removed step', async () => {
+test('a run is held if an added step behind a promise may or may not replace a removed step', async () => {
   const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     const pay = async (): Promise<void> => {
       await own(isFirstVersion ? 60_000 : 10);
@@ -183,8 +185,8 @@ test('an exact run is held if an added step behind a promise may or may not repl
     };
     await Promise.all([pay(), pack()]);
   };
-  await deploy(work, { strict: 'exact' });
-  await deploy(work, { strict: 'exact' }, ['label']);
+  await deploy(work);
+  await deploy(work, ['label']);
   await send('packed');
   expect(bank.bookingsOf('1')).toEqual(['label', 'pack']);
   expect(await openRuns(cluster)).toMatchObject([
@@ -193,7 +195,7 @@ test('an exact run is held if an added step behind a promise may or may not repl
 });
 
 test.each(['run', 'skip'] as const)(
-  "in an exact replay, a loser with a promise and a step with added: '%s' does not pass the winner",
+  "a loser with a promise and a step with added: '%s' does not pass the winner",
   async (added) => {
     const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
       const veto = async (): Promise<string> => {
@@ -207,80 +209,77 @@ test.each(['run', 'skip'] as const)(
       await run.waitFor('packed');
       await step(next);
     };
-    await deploy(work, { strict: 'exact' });
-    await deploy(work, { strict: 'exact' });
+    await deploy(work);
+    await deploy(work);
     await send('packed');
     await send('review');
     expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
   },
 );
 
-test('an exact replay executes added steps behind a promise if nothing else can continue it', async () => {
+test('a replay executes added steps behind a promise if nothing else can continue it', async () => {
   const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     await own(10);
     if (!isFirstVersion) await Promise.all(['check', 'audit'].map((name) => step(name, { added: 'run' })));
     await run.waitFor('packed');
     await step('ship');
   };
-  await deploy(work, { strict: 'exact' });
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
+  await deploy(work);
   await send('packed');
   await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['check', 'audit', 'ship']);
 });
 
-test.each([false, 'exact'] as const)(
-  'a cancel undoes the steps behind an open added wait (strict: %s)',
-  async (strict) => {
-    const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-      if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
-      await step('charge', { undo: true });
-      await run.waitFor('packed');
+test('a cancel undoes the steps behind an open added wait', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    if (!isFirstVersion) await run.waitFor('approval', { added: 'run' });
+    await step('charge', { undo: true });
+    await run.waitFor('packed');
+  };
+  await deploy(work);
+  await deploy(work);
+  await send('wake');
+  await app!.run(({ orders }) => orders.close());
+  await cluster.run(
+    repairRun(
+      cluster.client(),
+      ORDER,
+      { action: 'cancel' },
+      { author: 'test', environment: kitEnvironment(cluster), waitMs: 0 },
+    ),
+  );
+  await deploy(work);
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
+});
+
+test.each([{}, { added: 'skip' }] as const)(
+  'an open wait with the options %j shows that a race has ended',
+  async (options) => {
+    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+      const veto = step('veto').then(() => own(300));
+      const winner = await Promise.race([veto, step('quote', { ms: isFirstVersion ? 20_000 : 2 })]);
+      await run.waitFor('packed', options);
+      await step(winner === 'quote' ? 'pay' : 'refuse');
     };
-    await deploy(work, { strict });
-    await deploy(work, { strict });
-    await send('wake');
-    await app!.run(({ orders }) => orders.close());
-    await cluster.run(
-      repairRun(
-        cluster.client(),
-        ORDER,
-        { action: 'cancel' },
-        { author: 'test', environment: kitEnvironment(cluster), waitMs: 0 },
-      ),
-    );
-    await deploy(work, { strict });
-    await cluster.advance('25s');
-    expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
+    await deploy(work);
+    app!.crash();
+    await deploy(work);
+    await send('packed');
+    expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
   },
 );
 
-test.each([
-  [{}, false],
-  [{ added: 'skip' }, 'exact'],
-] as const)('an open wait with the options %j shows that a race has ended (strict: %s)', async (options, strict) => {
-  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
-    const veto = step('veto').then(() => own(300));
-    const winner = await Promise.race([veto, step('quote', { ms: isFirstVersion ? 20_000 : 2 })]);
-    await run.waitFor('packed', options);
-    await step(winner === 'quote' ? 'pay' : 'refuse');
-  };
-  await deploy(work, { strict });
-  app!.crash();
-  await deploy(work, { strict });
-  await send('packed');
-  expect(bank.bookingsOf('1').toSorted()).toEqual(['quote', 'refuse', 'veto']);
-});
-
-test('an exact run is held, until an operator decides, if a new listener keeps it from skipping a step', async () => {
+test('a run is held, until an operator decides, if a new listener keeps it from skipping a step', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     if (!isFirstVersion) void run.waitFor('stop', { added: 'run' });
     if (!isFirstVersion) await step('check', { added: 'skip' });
     await run.waitFor('packed');
     await step('ship');
   };
-  await deploy(work, { strict: 'exact' });
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
+  await deploy(work);
   await send('packed');
   expect(await openRuns(cluster)).toMatchObject([{ state: 'held', reason: expect.stringContaining('--skip check') }]);
   await cluster.run(continueRun(cluster.client(), ORDER, { steps: [{ name: 'check', added: 'skip' }] }));
@@ -298,7 +297,7 @@ test('a rollback that passes an added wait just before a handoff does not hold t
   };
   await deploy(work);
   state.hasApproval = false;
-  await deploy(work);
+  await deploy(work, APPROVAL);
   await app!.run(({ orders, flows }) => orders.send(flows['checkout']!, '1', 'wake'));
   await cluster.until(() => state.isPast, 'the run is past the approval');
   state.hasApproval = true;
@@ -306,24 +305,6 @@ test('a rollback that passes an added wait just before a handoff does not hold t
   await send('packed');
   expect(bank.bookingsOf('1')).toEqual(['ship']);
 });
-
-test.each(['run', 'skip', 'promise'] as const)(
-  'an open added veto stops a new added payment behind a delay: %s',
-  async (added) => {
-    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
-      const order = { isVetoed: false };
-      void run.waitFor('veto', { added: 'run' }).then(() => (order.isVetoed = true));
-      if (!isFirstVersion) await (added === 'promise' ? own(300) : step('check', { added, ms: 3000 }));
-      if (!isFirstVersion && !order.isVetoed) await step('pay', { added: 'run' });
-      await run.waitFor('packed');
-    };
-    await deploy(work);
-    await deploy(work);
-    await send('veto');
-    await send('packed');
-    expect([bank.bookingsOf('1'), await openRuns(cluster)]).toEqual([added === 'run' ? ['check'] : [], []]);
-  },
-);
 
 test.each([{}, { added: 'run' }] as const)(
   'after a rollback that removes an open added wait, a deadline still beats a slower step with %j',
@@ -334,48 +315,45 @@ test.each([{}, { added: 'run' }] as const)(
       await step(winner === 'quote' ? 'pay' : 'expire');
     };
     await deploy(work);
-    await deploy(work);
+    await deploy(work, APPROVAL);
     await send('wake');
     expect(bank.bookingsOf('1')).toEqual(['quote', 'expire']);
   },
 );
 
-test.each([false, 'exact'] as const)(
-  'a cancel lets no open wait win a race that it has lost (strict: %s)',
-  async (strict) => {
-    const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
-      const quote = step('quote').then(() => (isFirstVersion ? null : step('audit', { added: 'skip' })));
-      const winner = await Promise.race([run.waitFor('approval', { added: 'skip' }), quote.then(() => 'quote')]);
-      await step(winner === 'quote' ? 'charge' : 'give', { undo: true });
-      await run.waitFor('packed');
-    };
-    await deploy(work, { strict });
-    await deploy(work, { strict });
-    await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
-    await cluster.advance('25s');
-    expect(bank.bookingsOf('1')).toEqual(['quote', 'charge', 'undo charge']);
-  },
-);
+test('a cancel lets no open wait win a race that it has lost', async () => {
+  const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
+    const quote = step('quote').then(() => (isFirstVersion ? null : step('audit', { added: 'skip' })));
+    const winner = await Promise.race([run.waitFor('approval', { added: 'skip' }), quote.then(() => 'quote')]);
+    await step(winner === 'quote' ? 'charge' : 'give', { undo: true });
+    await run.waitFor('packed');
+  };
+  await deploy(work);
+  await deploy(work);
+  await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
+  await cluster.advance('25s');
+  expect(bank.bookingsOf('1')).toEqual(['quote', 'charge', 'undo charge']);
+});
 
-test('a cancel of an exact run passes an added wait that has moved before a finished step', async () => {
+test('a cancel of a run passes an added wait that has moved before a finished step', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const approval = run.waitFor('approval', { added: 'run' });
     if (!isFirstVersion) await approval;
     await Promise.all([approval, step('charge', { undo: true })]);
   };
-  await deploy(work, { strict: 'exact' });
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
+  await deploy(work);
   await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
   await cluster.advance('25s');
   expect(bank.bookingsOf('1')).toEqual(['charge', 'undo charge']);
 });
 
-test('in an exact run, a timely approval beats its deadline, although its added wait follows a promise', async () => {
+test('a timely approval beats its deadline, although its added wait follows a promise', async () => {
   const work: FlowCode['work'] = async ({ run, step, own }) => {
     const approval = own(50).then(() => run.waitFor('approval', { added: 'skip' }));
     await step((await Promise.race([approval, run.sleep('10s', { name: 'deadline' })])) ? 'ship' : 'expire');
   };
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
   await app!.run(({ orders }) => orders.close());
   const context = {
     client: cluster.client(),
@@ -385,7 +363,7 @@ test('in an exact run, a timely approval beats its deadline, although its added 
   };
   await cluster.run(sendMessage(context, { ...ORDER, message: 'approval', data: null }));
   await cluster.advance('10s');
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
   await cluster.advance('12s');
   expect(bank.bookingsOf('1')).toEqual(['ship']);
 });
@@ -399,7 +377,7 @@ test('after a rollback that removes an open added wait, a veto arrives during a 
     await step(order.isVetoed ? 'refuse' : 'pay');
   };
   await deploy(work);
-  await deploy(work);
+  await deploy(work, APPROVAL);
   await send('veto');
   expect(bank.bookingsOf('1')).toEqual(['refuse']);
 });
@@ -430,32 +408,29 @@ test('a stored veto still counts after a deploy has removed an open added wait b
   };
   await deploy(work);
   await send('veto');
-  await deploy(work);
+  await deploy(work, APPROVAL);
   await send('wake');
   expect(bank.bookingsOf('1')).toEqual(['order', 'refuse']);
 });
 
-test.each([true, 'exact'] as const)(
-  'an added step before a promise keeps the winner in later replays (strict: %s)',
-  async (strict) => {
-    const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
-      const screen = async (): Promise<boolean> => {
-        if (!isFirstVersion) await run.step('audit', () => own(50), { added: 'run' });
-        await own(20);
-        return await run.step('screen', () => false);
-      };
-      const isApproved = await Promise.race([screen(), run.step('reserve', () => own(500).then(() => true))]);
-      await run.waitFor('go');
-      await step(isApproved ? 'pay' : 'refuse');
+test('an added step before a promise keeps the winner in later replays', async () => {
+  const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
+    const screen = async (): Promise<boolean> => {
+      if (!isFirstVersion) await run.step('audit', () => own(50), { added: 'run' });
+      await own(20);
+      return await run.step('screen', () => false);
     };
-    await deploy(work, { strict });
-    for (const message of ['wake', 'go']) {
-      await deploy(work, { strict });
-      await send(message);
-    }
-    expect(bank.bookingsOf('1')).toEqual(['refuse']);
-  },
-);
+    const isApproved = await Promise.race([screen(), run.step('reserve', () => own(500).then(() => true))]);
+    await run.waitFor('go');
+    await step(isApproved ? 'pay' : 'refuse');
+  };
+  await deploy(work);
+  for (const message of ['wake', 'go']) {
+    await deploy(work);
+    await send(message);
+  }
+  expect(bank.bookingsOf('1')).toEqual(['refuse']);
+});
 
 test.each([{}, { added: 'run' }] as const)('after an outage, the earlier of two sleeps wins (%o)', async (options) => {
   const work: FlowCode['work'] = async ({ run, step }) => {
@@ -480,9 +455,9 @@ test('two parallel added steps keep their place before a later promise', async (
     await run.waitFor('go');
     await step('ship');
   };
-  await deploy(work, { strict: 'exact' });
+  await deploy(work);
   for (const message of ['wake', 'go']) {
-    await deploy(work, { strict: 'exact' });
+    await deploy(work);
     await send(message);
   }
   expect(bank.bookingsOf('1')).toEqual(['reserve', 'charge', 'ship']);
@@ -508,7 +483,7 @@ test('a cancel waits for an added step behind a promise to declare its undo', as
   expect(bank.bookingsOf('1')).toEqual(['charge', 'insure', 'undo insure', 'undo charge']);
 });
 
-test('of two branches that stand at an added step, only the one that is past it skips it', async () => {
+test('of two branches that stand at an added step, the one that is not past it holds the run', async () => {
   const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     const pay = async (): Promise<void> => {
       if (isFirstVersion) await own(60_000);
@@ -525,11 +500,12 @@ test('of two branches that stand at an added step, only the one that is past it 
   await deploy(work);
   await deploy(work);
   await send('packed');
-  await cluster.advance('25s');
+  await expectHold('--run check fraud');
+  await decide('check fraud', 'run');
   expect(bank.bookingsOf('1')).toEqual(['pack', 'check fraud', 'pay']);
 });
 
-test('an added step before a promise is skipped before the loser of a race gets its result', async () => {
+test('an operator skips an added step before a promise, and the loser of a race stays the loser', async () => {
   const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     const veto = async (): Promise<string> => {
       if (!isFirstVersion) await step('audit', { added: 'skip' });
@@ -547,15 +523,17 @@ test('an added step before a promise is skipped before the loser of a race gets 
   await deploy(work);
   await deploy(work);
   await send('go');
+  await expectHold('--skip audit');
+  await decide('audit', 'skip');
   expect(bank.bookingsOf('1')).toEqual(['refuse']);
 });
 
 test.each([
-  ['wait', 'continues', ['a', 'b', 'charge', 'ship']],
-  ['wait', 'is cancelled', ['a', 'b', 'charge', 'undo charge']],
-  ['step', 'continues', ['a', 'b', 'charge', 'ship']],
-  ['step', 'is cancelled', ['a', 'b', 'charge', 'undo charge']],
-])('an added %s does not win a race whose steps are swapped, if the run %s', async (kind, end, expected) => {
+  ['wait', 'continues', 'held'],
+  ['wait', 'is cancelled', 'stuck'],
+  ['step', 'continues', 'held'],
+  ['step', 'is cancelled', 'stuck'],
+])('an added %s does not win a race whose steps are swapped, if the run %s', async (kind, end, state) => {
   const work: FlowCode['work'] = async ({ run, step, own, isFirstVersion }) => {
     const main = async (): Promise<string> => {
       for (const name of isFirstVersion ? ['a', 'b'] : ['b', 'a']) await step(name);
@@ -574,10 +552,10 @@ test.each([
   if (end === 'continues') await send('go');
   else await app!.run(({ orders, flows }) => orders.cancel(flows['checkout']!, '1'));
   await cluster.advance('35s');
-  expect(bank.bookingsOf('1')).toEqual(expected);
+  expect([bank.bookingsOf('1'), await openRuns(cluster)]).toMatchObject([['a', 'b', 'charge'], [{ state }]]);
 });
 
-test('a payment keeps its race against an elapsed deadline, if both branches get added steps', async () => {
+test('a payment keeps its race against an elapsed deadline, once an operator confirms the skip before a new step', async () => {
   const work: FlowCode['work'] = async ({ run, step, isFirstVersion }) => {
     const pay = async (): Promise<string> => {
       if (!isFirstVersion) await step('check', { added: 'skip' }).then(() => step('audit', { added: 'run' }));
@@ -597,5 +575,8 @@ test('a payment keeps its race against an elapsed deadline, if both branches get
   await deploy(work);
   await send('go');
   await cluster.advance('45s');
+  await expectHold('--skip check');
+  await decide('check', 'skip');
+  await cluster.advance('20s');
   expect(bank.bookingsOf('1').filter((name) => name === 'ship' || name === 'expire')).toEqual(['ship']);
 });

@@ -1,20 +1,20 @@
-/** A replay repeats the order of calls and results. If it cannot, only an exact run is held. */
+/** A replay repeats the order of calls and results. If it cannot, the run is held. */
 import { describe, expect, test } from 'vitest';
 
 import { continueRun } from '../../../../../src/kit/flow/run/replay/decisions.ts';
 import type { FlowOptions, Run } from '../../../../../src/kit/index.ts';
 import { ID, LedgerWorld } from '../../ledger-world.ts';
 
-type Strict = true | 'exact';
 type Code = (world: LedgerWorld, run: Run<number>, release: number) => Promise<unknown>;
 
+/** No flow reads the message with which `deploy` causes the replay. */
+const UNREAD = 'KvorumError: the run has ended without reading its message wake';
+
 /** Begins a run with release 1, and lets release 2 replay it after a minute. */
-async function deploy(strict: Strict, code: Code, options: FlowOptions = {}): Promise<LedgerWorld> {
+async function deploy(code: Code, options: FlowOptions = {}): Promise<LedgerWorld> {
   const world = await LedgerWorld.create();
   const up = (release: number): Promise<void> =>
-    world.up((orders) => orders.flow('checkout', (run) => code(world, run, release), release > 1 ? options : {}), {
-      strict,
-    });
+    world.up((orders) => orders.flow('checkout', (run) => code(world, run, release), release > 1 ? options : {}));
   await up(1);
   await world.start();
   await world.cluster.skip('1m');
@@ -47,7 +47,7 @@ const SLOW_VETO = race(async (world, run, release) => {
   await run.step('veto', () => null);
 });
 
-describe.each<Strict>([true, 'exact'])('with strict: %s', (strict) => {
+describe('code that repeats the order', () => {
   test.each<[string, Code]>([
     ['a promise of 20 ms follows it', (world, run) => run.step('veto', () => null).then(() => world.delay(20))],
     [
@@ -65,12 +65,12 @@ describe.each<Strict>([true, 'exact'])('with strict: %s', (strict) => {
       },
     ],
   ])('a veto wins again if %s', async (_, veto) => {
-    const world = await deploy(strict, race(veto));
-    expect([await finish(world), world.reports, [...world.doubts]]).toEqual([['finished', 'refused'], [], []]);
+    const world = await deploy(race(veto));
+    expect([await finish(world), world.reports, [...world.doubts]]).toEqual([['finished', 'refused'], [UNREAD], []]);
   });
 
   test('a step that is added to work which has met its deadline holds no run', async () => {
-    const world = await deploy(strict, async ({ effect }, run, release) => {
+    const world = await deploy(async ({ effect }, run, release) => {
       const prepare = async (): Promise<boolean> => {
         await run.step('reserve', effect('reserved'));
         if (release > 1) await run.step('audit', effect('audited'), { added: 'skip' });
@@ -84,7 +84,7 @@ describe.each<Strict>([true, 'exact'])('with strict: %s', (strict) => {
   });
 
   test('an open approval stays open while a promise of another branch takes 25 s', async () => {
-    const world = await deploy(strict, async ({ delay, effect }, run, release) => {
+    const world = await deploy(async ({ delay, effect }, run, release) => {
       const reserve = delay(release === 1 ? 1 : 25_000).then(() => run.step('reserve', effect('reserved')));
       await Promise.all([run.waitFor('packed', { added: 'skip' }), reserve]);
       await run.step('pay', effect('paid'));
@@ -105,18 +105,14 @@ describe.each<Strict>([true, 'exact'])('with strict: %s', (strict) => {
       await run.waitFor('packed');
       await run.step('decide', effect(isApproved ? 'paid' : 'refused'));
     };
-    expect(await finish(await deploy(strict, code, { removed: ['confirm'] }))).toEqual(['finished', 'refused']);
+    expect(await finish(await deploy(code, { removed: ['confirm'] }))).toEqual(['finished', 'refused']);
   });
 });
 
-test('a promise of 25 s before the winner holds an exact run only until it ends', async () => {
-  const world = await deploy('exact', SLOW_VETO);
+test('a promise of 25 s before the winner holds a run only until it ends', async () => {
+  const world = await deploy(SLOW_VETO);
   expect(await finish(world)).toEqual(['finished', 'refused']);
-  expect(world.reports).toEqual([expect.stringContaining('the code waits for quote before it asks for veto')]);
-});
-
-test('a strict run warns that a result has overtaken the winner', async () => {
-  expect([...(await deploy(true, SLOW_VETO)).doubts]).toEqual(['guessed_order']);
+  expect(world.reports).toEqual([expect.stringContaining('the code waits for quote before it asks for veto'), UNREAD]);
 });
 
 describe('code that does not repeat the order', () => {
@@ -131,15 +127,14 @@ describe('code that does not repeat the order', () => {
     await run.waitFor('packed');
   };
 
-  test.each<[string, Code, string[], string]>([
-    ['swaps two steps', swapped, ['guessed_order'], 'waits for b before it asks for a'],
+  test.each<[string, Code, string]>([
+    ['swaps two steps', swapped, 'waits for b before it asks for a'],
     [
       'swaps two steps beside an added wait',
       (world, run, release) => {
         if (release > 1) void run.waitFor('cancel', { added: 'run' });
         return swapped(world, run, release);
       },
-      ['guessed_order'],
       'waits for b before it asks for a',
     ],
     [
@@ -149,7 +144,6 @@ describe('code that does not repeat the order', () => {
         await (release === 1 ? Promise.all([a(), b()]) : a().then(b));
         await run.waitFor('packed');
       },
-      ['guessed_order'],
       'waits for a before it asks for b',
     ],
     [
@@ -159,27 +153,17 @@ describe('code that does not repeat the order', () => {
         await run.step('a', () => null);
         await run.waitFor('packed');
       },
-      [],
       'before it asks for sleep/due',
     ],
-    ['awaits a promise after an added step', promiseAfterAddedStep, [], 'nothing shows that the run is past audit'],
-  ])('%s: a strict run finishes, and an exact run is held', async (_, code, doubts, reason) => {
-    const strict = await deploy(true, code);
-    expect([(await finish(strict))[0], [...strict.doubts]]).toEqual(['finished', doubts]);
-    const exact = await deploy('exact', code);
-    await exact.cluster.skip('11m');
-    expect([(await finish(exact))[0], exact.reports]).toEqual(['held', [expect.stringContaining(reason)]]);
+    ['awaits a promise after an added step', promiseAfterAddedStep, 'nothing shows that the run is past audit'],
+  ])('holds the run if it %s', async (_, code, reason) => {
+    const world = await deploy(code);
+    await world.cluster.skip('11m');
+    expect([(await finish(world))[0], world.reports]).toEqual(['held', [expect.stringContaining(reason)]]);
   });
 
-  test.each<[Strict, Strict, string]>([
-    [true, 'exact', 'held'],
-    ['exact', true, 'finished'],
-  ])('in a service with strict: %s, a flow with strict: %s is %s', async (ofService, strict, state) => {
-    expect((await finish(await deploy(ofService, swapped, { strict })))[0]).toBe(state);
-  });
-
-  test('an operator can confirm a skip that an exact replay cannot prove', async () => {
-    const world = await deploy('exact', promiseAfterAddedStep);
+  test('an operator can confirm a skip that a replay cannot prove', async () => {
+    const world = await deploy(promiseAfterAddedStep);
     const run = { service: 'orders', flow: 'checkout', id: ID };
     await world.cluster.run(continueRun(world.cluster.client(), run, { steps: [{ name: 'audit', added: 'skip' }] }));
     expect(await finish(world)).toEqual(['finished', 'a']);
@@ -204,7 +188,7 @@ test('an approval that began alongside a step stays open after a crash during th
   expect([(await world.order()).state, world.effects]).toEqual(['waiting', []]);
 });
 
-describe('a strict run that leaves out an elapsed sleep', () => {
+describe('code that leaves out an elapsed sleep', () => {
   const ship: Code = async ({ delay, effect }, run, release) => {
     await run.step('reserve', () => delay(200));
     if (release === 1) await run.sleep(300, { name: 'due' });
@@ -212,14 +196,13 @@ describe('a strict run that leaves out an elapsed sleep', () => {
     await run.waitFor('packed');
   };
 
-  test.each<[string, Code, string[]]>([
+  test.each<[string, Code]>([
     [
       'an added listener',
       (world, run, release) => {
         const listen = async (): Promise<unknown> => await run.waitFor('veto', { added: 'run' });
         return Promise.race([ship(world, run, release), listen()]);
       },
-      ['shipped'],
     ],
     [
       'an added step that waits for the run',
@@ -227,7 +210,6 @@ describe('a strict run that leaves out an elapsed sleep', () => {
         const shipping = ship(world, run, release);
         return run.step('track', () => shipping, { added: 'run' });
       },
-      ['shipped'],
     ],
     [
       'a branch that ends with a new step',
@@ -238,17 +220,16 @@ describe('a strict run that leaves out an elapsed sleep', () => {
         };
         await Promise.all([ship(world, run, release), check()]);
       },
-      ['shipped', 'checked'],
     ],
-  ])('finishes as in 0.8.0 alongside %s', async (_, code, effects) => {
-    const world = await deploy(true, code);
+  ])('holds the run alongside %s', async (_, code) => {
+    const world = await deploy(code);
     await world.cluster.advance('15s');
-    expect(await finish(world)).toEqual(['finished', ...effects]);
+    expect(await finish(world)).toEqual(['held', 'shipped']);
   });
 });
 
-test('an exact run is held if a later sleep could take the place of a removed sleep', async () => {
-  const world = await deploy('exact', async ({ delay, effect }, run, release) => {
+test('a run is held if a later sleep could take the place of a removed sleep', async () => {
+  const world = await deploy(async ({ delay, effect }, run, release) => {
     if (release === 1) await run.sleep('500ms');
     await run.step('charge', effect('charged'));
     if (release === 1) await delay(3_600_000);
@@ -261,8 +242,8 @@ test('an exact run is held if a later sleep could take the place of a removed sl
 test.each<[string, boolean, string]>([
   ['alone is waiting', false, 'waiting'],
   ['beside a stored result is held', true, 'held'],
-])('an exact run that awaits an added approval %s, and continues after it', async (_, hasBranch, state) => {
-  const world = await deploy('exact', async ({ delay, effect }, run, release) => {
+])('a run that awaits an added approval %s, and continues after it', async (_, hasBranch, state) => {
+  const world = await deploy(async ({ delay, effect }, run, release) => {
     const reserve = async (): Promise<void> => {
       if (release > 1) await run.waitFor('approval', { added: 'run' });
       await run.step('reserve', effect('reserved'));

@@ -103,7 +103,7 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
       const undone: Work = (tools) => tools.step('new', { added }).then(() => UNDONE(tools));
       return [
         [`a step with added: ${added}`, change(ABC, next, ['a', 'new?', 'b', 'c'])],
-        [`a rollback from added: ${added}`, change(next, ABC, ['a', 'new?', 'b', 'c'])],
+        [`a rollback from added: ${added}`, change(next, ABC, ['a', 'new?', 'b', 'c'], HELD)],
         [
           `added: ${added} in a run that fails`,
           change(failing(UNDONE), failing(undone), [...ONE_CHARGE, 'new?', 'last', 'undo charge'], { spanMs: 70 }),
@@ -128,6 +128,7 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
         .then(() => step('a'))
         .then(() => step('c')),
     ['a', 'b', 'c'],
+    HELD,
   ),
   'steps that become parallel': change(ABC, ({ step }) => Promise.all([step('a'), step('b')]).then(() => step('c')), [
     'a',
@@ -135,7 +136,7 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
     'c',
   ]),
   'an added sleep': change(ABC, SLEEP, ['a', 'b', 'c'], HELD),
-  'a removed sleep': change(SLEEP, ABC, ['a', 'b', 'c']),
+  'a removed sleep': change(SLEEP, ABC, ['a', 'b', 'c'], HELD),
   'a removed wait': change(WAIT, ABC, ['a', 'b', 'c'], { ...HELD, ...GO }),
   'a wait in removed': change(WAIT, { work: ABC, removed: ['wait/go/1'] }, ['a', 'b', 'c'], GO),
   'a query that decides between steps': {

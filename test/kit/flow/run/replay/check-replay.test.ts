@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 
-import type { JournalEntry } from '../../../../../src/kit/flow/records.ts';
+import type { JournalEntry } from '../../../../../src/kit/flow/journal-entry.ts';
 import { Journal } from '../../../../../src/kit/flow/run/journal/journal.ts';
 import { checkReplay } from '../../../../../src/testing/index.ts';
 import { testDirectory } from '../../../../support/temporary-directory.ts';
@@ -20,17 +20,11 @@ function exportOf(entries: Record<string, JournalEntry>): string {
   return JSON.stringify({ format: 1, service: 'orders', runs }, null, 1);
 }
 
-async function reasonsOf(
-  content: string | Buffer,
-  checkout: FlowCode,
-  strict: false | 'exact' = false,
-): Promise<string[]> {
+async function reasonsOf(content: string | Buffer, checkout: FlowCode): Promise<string[]> {
   const directory = testDirectory();
   const file = join(directory, 'runs.json');
   writeFileSync(file, content);
-  return (await checkReplay((options) => startOrders({ ...options, strict }, { checkout }), file)).map(
-    ({ reason }) => reason,
-  );
+  return (await checkReplay((options) => startOrders(options, { checkout }), file)).map(({ reason }) => reason);
 }
 
 test.each(['utf8', 'utf16le'] as const)('a file in %s with a byte order mark and CRLF is read', async (encoding) => {
@@ -45,10 +39,12 @@ test('a renamed step of an older version is named, although it holds no run', as
   expect(await reasonsOf(file, { work: inRow('charge', 'ship') })).toEqual([]);
 });
 
-test('a renamed step is named behind the added steps of parallel branches', async () => {
+test('a renamed step behind the added steps of parallel branches leaves their skips unproven', async () => {
   const work: FlowCode['work'] = ({ step }) =>
     Promise.all(['pay', 'ship'].map((name) => step(`check ${name}`, { added: 'skip' }).then(() => step(name))));
-  expect(await reasonsOf(exportOf(CHARGED), { work })).toEqual([expect.stringContaining('charge')]);
+  expect(await reasonsOf(exportOf(CHARGED), { work })).toEqual([
+    expect.stringContaining('nothing shows that the run is past check'),
+  ]);
 });
 
 test('code that throws before the point that the run has reached is named', async () => {
@@ -77,9 +73,9 @@ describe('an open added wait', () => {
     expect(await reasonsOf(exportOf({ ...CHARGED, 'wait/approval/1': approval }), { work })).toEqual([]);
   });
 
-  test('is named in an exact service if the code has moved it before a finished step', async () => {
+  test('is named if the code has moved it before a finished step', async () => {
     const file = exportOf({ ...CHARGED, 'wait/approval/1': { ...approval, waitsForReplay: true } });
-    expect(await reasonsOf(file, { work }, 'exact')).toEqual([expect.stringContaining('before it asks for charge')]);
+    expect(await reasonsOf(file, { work })).toEqual([expect.stringContaining('before it asks for charge')]);
   });
 
   test.each([

@@ -19,7 +19,7 @@ async function leftMs(world: LedgerWorld, run: Run<number>): Promise<number> {
   return (await run.step('deadline', () => world.now + 3000)) - world.now;
 }
 
-test('an elapsed sleep before an added step does not make the run skip the step', async () => {
+test('code that leaves out an elapsed sleep before an added step holds the run, and does not skip the step', async () => {
   const world = await LedgerWorld.create();
   await replayLater(world, (orders) =>
     orders.flow('checkout', async (run) => {
@@ -30,7 +30,7 @@ test('an elapsed sleep before an added step does not make the run skip the step'
     }),
   );
   await world.cluster.advance('21s');
-  expect([world.effects, world.reports]).toEqual([['charged', 'shipped'], []]);
+  expect([(await world.order()).state, world.effects]).toEqual(['held', []]);
 });
 
 test('a run is held if only a removed sleep says whether it is past an added step', async () => {
@@ -55,25 +55,31 @@ test('a run is held if only a removed sleep says whether it is past an added ste
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['B']]);
 });
 
-function withComputedTimeout(world: LedgerWorld): Code {
+function withComputedTimeout(world: LedgerWorld, removed?: readonly string[]): Code {
   return (orders) =>
-    orders.flow('checkout', async (run) => {
-      const ms = await leftMs(world, run);
-      if (ms > 0 && (await run.waitFor('paid', { timeout: ms })) !== null) return;
-      await run.step('remind', world.effect('reminded'));
-      if ((await run.waitFor('paid', { timeout: '1h' })) === null) await run.step('release', world.effect('released'));
-    });
+    orders.flow(
+      'checkout',
+      async (run) => {
+        const ms = await leftMs(world, run);
+        if (ms > 0 && (await run.waitFor('paid', { timeout: ms })) !== null) return;
+        await run.step('remind', world.effect('reminded'));
+        if ((await run.waitFor('paid', { timeout: '1h' })) === null)
+          await run.step('release', world.effect('released'));
+      },
+      { removed },
+    );
 }
 
-test('a replay passes a wait whose computed timeout is over, and so does the next replay', async () => {
+test('code that leaves out a wait whose computed timeout is over holds the run, until that wait is removed', async () => {
   const world = await LedgerWorld.create();
   await replayLater(world, withComputedTimeout(world));
   await world.cluster.advance('11s');
+  expect([(await world.order()).state, world.effects]).toEqual(['held', []]);
   await world.down();
-  await world.up(withComputedTimeout(world));
+  await world.up(withComputedTimeout(world, ['wait/paid/1']));
   await world.call(({ orders, flow }) => orders.send(flow, ID, 'paid'));
   await world.cluster.advance('11s');
-  expect([(await world.order()).state, world.effects, world.reports]).toEqual(['finished', ['reminded'], []]);
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reminded']]);
 });
 
 test('a replay does not pass a wait whose message has come', async () => {
@@ -87,7 +93,7 @@ test('a replay does not pass a wait whose message has come', async () => {
   expect([(await world.order()).state, world.effects]).toEqual(['held', []]);
 });
 
-test('a much longer sleep after an elapsed sleep does not end with it, and is reported', async () => {
+test('a much longer sleep after an elapsed sleep does not end with it, and holds the run', async () => {
   const world = await LedgerWorld.create();
   await replayLater(world, (orders) =>
     orders.flow('checkout', async (run) => {
@@ -97,9 +103,10 @@ test('a much longer sleep after an elapsed sleep does not end with it, and is re
     }),
   );
   await world.cluster.advance('11s');
-  expect(world.reports).toEqual([expect.stringContaining('Give the sleep the option name')]);
-  const { state, steps } = await world.order();
-  expect([state, Math.round((steps.at(-1)!.due! - world.now) / 3_600_000)]).toEqual(['waiting', 14 * 24]);
+  expect(await world.order()).toMatchObject({
+    state: 'held',
+    reason: expect.stringContaining('another time than sleep/1'),
+  });
 });
 
 test('a round that begins at another owner stays with the newest version', async () => {
@@ -113,35 +120,38 @@ test('a round that begins at another owner stays with the newest version', async
   expect(world.effects).toEqual(['1 by 2', '2 by 2']);
 });
 
-test.each(['3s', 3000])('a passed sleep does not end a later sleep of %j during the replay', async (duration) => {
-  const world = await LedgerWorld.create();
-  let isReplay = false;
-  const slept: number[] = [];
-  const code: Code = (orders) =>
-    orders.flow('checkout', async (run) => {
-      const ms = await leftMs(world, run);
-      if (ms > 0) await run.sleep(ms);
-      await run.step('remind', () => null);
-      const coolOff = async (): Promise<void> => {
-        await world.delay(isReplay ? 0 : 60_000);
-        const began = world.now;
-        await run.sleep(duration);
-        slept.push(world.now - began);
-      };
-      await Promise.all([coolOff(), world.delay(100).then(() => run.waitFor('end'))]);
-    });
-  await world.up(code);
-  await world.start();
-  await world.cluster.advance('3s');
-  await world.down();
-  isReplay = true;
-  await world.up(code);
-  await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
-  await world.cluster.advance('20s');
-  expect([(await world.order()).state, slept.map((each) => each >= 3000)]).toEqual(['finished', [true]]);
-});
+test.each(['3s', 3000])(
+  'a sleep that is left out holds the run, and does not end a later sleep of %j',
+  async (duration) => {
+    const world = await LedgerWorld.create();
+    let isReplay = false;
+    const slept: number[] = [];
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        const ms = await leftMs(world, run);
+        if (ms > 0) await run.sleep(ms);
+        await run.step('remind', () => null);
+        const coolOff = async (): Promise<void> => {
+          await world.delay(isReplay ? 0 : 60_000);
+          const began = world.now;
+          await run.sleep(duration);
+          slept.push(world.now - began);
+        };
+        await Promise.all([coolOff(), world.delay(100).then(() => run.waitFor('end'))]);
+      });
+    await world.up(code);
+    await world.start();
+    await world.cluster.advance('3s');
+    await world.down();
+    isReplay = true;
+    await world.up(code);
+    await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
+    await world.cluster.advance('20s');
+    expect([(await world.order()).state, slept]).toEqual(['held', []]);
+  },
+);
 
-test.each([0, 1])('a slow branch gets the sleep that the replay has passed, before %i as long', async (later) => {
+test.each([0, 1])('a slow branch gets its own sleep, before %i as long', async (later) => {
   const world = await LedgerWorld.create();
   let cacheMs = 0;
   const code: Code = (orders) =>
@@ -166,7 +176,10 @@ test.each([0, 1])('a slow branch gets the sleep that the replay has passed, befo
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
 });
 
-test('a slow branch gets its sleep of a random length, although later results have come first', async () => {
+test.each([
+  ['jitter', 'finished'],
+  [undefined, 'held'],
+])('the sleep of a random length in a slow branch needs a name (%s)', async (name, state) => {
   const world = await LedgerWorld.create();
   let calls = 0;
   const code: Code = (orders) =>
@@ -174,7 +187,7 @@ test('a slow branch gets its sleep of a random length, although later results ha
       const replays = calls++;
       const slow = async (): Promise<void> => {
         await world.delay(replays * 100);
-        await run.sleep(500 + replays);
+        await run.sleep(500 + replays, { name });
         await run.step('ship', world.effect('shipped'));
       };
       await Promise.all([slow(), run.step('pay', () => world.delay(200))]);
@@ -183,7 +196,7 @@ test('a slow branch gets its sleep of a random length, although later results ha
   await replayLater(world, code);
   await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
   await world.cluster.advance('25s');
-  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
+  expect([(await world.order()).state, world.effects]).toEqual([state, ['shipped']]);
 });
 
 test.each([
@@ -312,34 +325,38 @@ test.each([
 });
 
 test.each([
-  ['3s', false],
-  ['4s', false],
-  ['4s', true],
-])('a sleep that has won a race is found behind an added step, as %s (crash: %s)', async (duration, crashes) => {
-  const world = await LedgerWorld.create();
-  const code =
-    (hasCheck: boolean): Code =>
-    (orders) =>
-      orders.flow('checkout', async (run) => {
-        const pause = async (): Promise<void> => {
-          if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
-          await run.sleep(hasCheck ? duration : '3s');
-        };
-        if (crashes) await run.step('load', () => null);
-        await Promise.race([pause(), run.step('quote', () => world.delay(8000))]);
-        await run.step('charge', world.effect('charged'));
-        await run.sleep('1m', { name: 'packing' });
-      });
-  await world.up(code(false));
-  await world.start();
-  await world.cluster.advance('4s');
-  if (crashes) {
-    world.crash();
+  ['3s', false, 'finished'],
+  ['3s', true, 'finished'],
+  ['4s', false, 'held'],
+  ['4s', true, 'held'],
+])(
+  'a sleep of 3s that has won a race, and is now %s behind an added step (crash: %s), leaves the run %s',
+  async (duration, crashes, state) => {
+    const world = await LedgerWorld.create();
+    const code =
+      (hasCheck: boolean): Code =>
+      (orders) =>
+        orders.flow('checkout', async (run) => {
+          const pause = async (): Promise<void> => {
+            if (hasCheck) await run.step('check', world.effect('checked'), { added: 'skip' });
+            await run.sleep(hasCheck ? duration : '3s');
+          };
+          if (crashes) await run.step('load', () => null);
+          await Promise.race([pause(), run.step('quote', () => world.delay(8000))]);
+          await run.step('charge', world.effect('charged'));
+          await run.sleep('1m', { name: 'packing' });
+        });
     await world.up(code(false));
-  }
-  await world.cluster.advance('35s');
-  await world.down();
-  await world.up(code(true));
-  await world.cluster.advance('100s');
-  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['charged']]);
-});
+    await world.start();
+    await world.cluster.advance('4s');
+    if (crashes) {
+      world.crash();
+      await world.up(code(false));
+    }
+    await world.cluster.advance('35s');
+    await world.down();
+    await world.up(code(true));
+    await world.cluster.advance('100s');
+    expect([(await world.order()).state, world.effects]).toEqual([state, ['charged']]);
+  },
+);

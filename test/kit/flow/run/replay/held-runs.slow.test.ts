@@ -191,13 +191,12 @@ test('a step of an older version holds no run, since another step may have calle
   expect([await openRuns(cluster), bank.bookingsOf('1'), app!.errors]).toEqual([[], ['ship'], []]);
 });
 
-test('invalid options for changed code are refused', async () => {
+test('invalid options for changed code hold the run, or are refused', async () => {
   await deploy({ checkout: { work: ({ step }) => step('a', { added: true as never }) } });
-  const outcome = app!.run(({ orders, flows }) => orders.execute(flows['checkout']!, '1'));
-  await expect(outcome).rejects.toMatchObject({
-    code: 'ERR_INVALID_ARGUMENT',
-    message: expect.stringContaining("'skip'"),
-  });
+  await start('1');
+  expect(await openRuns(cluster)).toMatchObject([
+    { state: 'held', reason: expect.stringMatching(/has a bug.*'skip'/u) },
+  ]);
   expect(() => service('orders').flow('checkout', () => 1, { removed: 'greet' as never })).toThrow('an array of names');
 });
 
@@ -209,7 +208,7 @@ test('checkReplay judges each kind of change, and executes no step and no schedu
     (await checkReplay((options) => startOrders(options, code), file))[0]?.reason;
   const after = (first: Work): Record<string, FlowCode> =>
     checkout((tools) => first(tools).then(() => inRow('charge', 'invoice')(tools)));
-  expect(await reasonOf(checkout(inRow('invoice', 'charge')))).toBeUndefined();
+  expect(await reasonOf(checkout(inRow('invoice', 'charge')))).toContain('waits for invoice before it asks for charge');
   expect(await reasonOf(checkout(inRow('charge', 'invoice', 'new')))).toContain('new, and not for wait/packed/1');
   expect(await reasonOf(after(({ run }) => run.sleep('1d')))).toContain('sleep/1, and not for charge');
   expect(await reasonOf(after(({ run }) => run.sleep('1d', { name: 'new', added: 'skip' })))).toBeUndefined();

@@ -93,14 +93,13 @@ test('the next release can add a step, and skip it', async () => {
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['reserved', 'checked']]);
 });
 
-test('once the replay has caught up, it can leave out an elapsed sleep again', async () => {
+test('once the replay has caught up, it finds an elapsed sleep to a date', async () => {
   const world = await LedgerWorld.create();
   await deployTwice(world, async (run, release) => {
     if (release > 1) await run.step('check', world.effect('checked'), { added: 'run' });
     await run.step('reserve', world.effect('reserved'));
     await run.sleep('10s');
-    const ms = (await run.step('deadline', () => world.now + 1000)) - world.now;
-    if (ms > 0) await run.sleep(ms);
+    await run.sleep(new Date(await run.step('deadline', () => world.now + 1000)));
     await run.step('pay', world.effect('paid'));
     await run.sleep('1m', { name: 'packing' });
   });

@@ -1,4 +1,4 @@
-/** Versions of a flow, the option `onBug`, and names of waits and sleeps. */
+/** Versions of a flow, bugs in its code, and names of waits and sleeps. */
 import { expect, onTestFinished, test } from 'vitest';
 
 import { countVersions } from '../../../../../src/kit/flow/inspection.ts';
@@ -68,23 +68,20 @@ test('a run stays with its version, and is held while the code lacks it', async 
 });
 
 test.each([
-  ['hold', new TypeError('no country'), ['charge 1', 'ship 1']],
-  ['hold', new Error('sold out'), ['charge 1', 'undo charge 1']],
-  ['fail', new TypeError('no country'), ['charge 1', 'undo charge 1']],
-] as const)('onBug: %s, and the function throws %s', async (onBug, error, expected) => {
+  [new TypeError('no country'), ['charge 1', 'ship 1']],
+  [new Error('sold out'), ['charge 1', 'undo charge 1']],
+] as const)('a correction continues a run only after a bug, if the function throws %s', async (error, expected) => {
   const { booked, book, deploy, start, reasons } = await createShop();
-  await deploy((run) => book(run, 'charge').then(() => Promise.reject(error)), { onBug });
+  await deploy((run) => book(run, 'charge').then(() => Promise.reject(error)));
   await start('1');
-  await deploy((run) => book(run, 'charge').then(() => book(run, 'ship')), { onBug });
+  await deploy((run) => book(run, 'charge').then(() => book(run, 'ship')));
   expect([booked, await reasons()]).toEqual([expected, []]);
 });
 
 test('the TypeError of a step is no bug of the function', async () => {
   const { booked, book, deploy, start } = await createShop();
   const fetchFails = (): Promise<never> => Promise.reject(new TypeError('fetch failed'));
-  await deploy((run) => book(run, 'charge').then(() => run.step('ship', fetchFails, { attempts: 1 })), {
-    onBug: 'hold',
-  });
+  await deploy((run) => book(run, 'charge').then(() => run.step('ship', fetchFails, { attempts: 1 })));
   await start('1');
   expect(booked).toEqual(['charge 1', 'undo charge 1']);
 });
@@ -112,6 +109,8 @@ test.each([
   { version: 2, earlier: { 2: () => null } },
   { version: 2, earlier: { 1: 'checkout' } },
   { onBug: 'ignore' },
+  { onBug: 'fail' },
+  { strict: false },
 ])('the options %j are refused', async (options) => {
   const { cluster } = await createShop();
   const orders = service('orders', { cluster: cluster.client() });
@@ -120,14 +119,18 @@ test.each([
   );
 });
 
+test.each([false, 'false', 'Exact'])('a service refuses strict: %j', async (strict) => {
+  const { cluster } = await createShop();
+  expect(() => service('orders', { cluster: cluster.client(), strict: strict as never })).toThrow(/strict/u);
+});
+
 test.each([{ name: '1' }, { name: 'a/b' }, { name: '' }, { added: 'skip' }] as const)(
-  'a sleep with %j is refused',
+  'a sleep with %j holds its run',
   async (options) => {
-    const { deploy, call } = await createShop();
+    const { deploy, start, reasons } = await createShop();
     await deploy(async (run) => await run.sleep('1s', options));
-    await expect(call((orders) => orders.execute(FLOW, '1', null))).rejects.toMatchObject({
-      code: 'ERR_INVALID_ARGUMENT',
-    });
+    await start('1');
+    expect(await reasons()).toEqual([expect.stringMatching(/^held: the code has a bug: .*name/u)]);
   },
 );
 

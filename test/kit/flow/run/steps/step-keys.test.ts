@@ -21,7 +21,7 @@ const LONG_ID = '注文'.repeat(40);
 const RUN = 'r'.repeat(24);
 const longKey = (id: string): string => `orders/checkout/${encodeURIComponent(id)}/${RUN}/charge`;
 
-/** Starts a flow with two calls in a step, and an undo. `keys` gets the keys of the requests. */
+/** Starts a flow with a step and its undo. `keys` gets the keys of the requests. */
 function start(keys: string[]): Promise<FlowApp> {
   cluster.serve('bank.example', (request) => {
     keys.push(request.headers.get('idempotency-key')!);
@@ -30,7 +30,6 @@ function start(keys: string[]): Promise<FlowApp> {
   return startFlow(cluster, async (run, _input, { bank, delay }) => {
     const charge = async (): Promise<void> => {
       await bank.post('/charges');
-      await bank.post('/fees');
       await delay(3000);
     };
     await run.step('charge', charge, { undo: () => bank.post('/refunds') });
@@ -38,13 +37,18 @@ function start(keys: string[]): Promise<FlowApp> {
   });
 }
 
-/** Stores a run, and returns the keys with which a new owner finishes it. */
-async function keysOfStored(id: string, record: object, entry?: object): Promise<string[]> {
+/** Stores a run that is due. */
+async function store(id: string, record: object, entry?: object): Promise<void> {
   const names = new ServiceKeys('orders');
   const client = cluster.client();
   await cluster.run(client.put(names.run('checkout', id), JSON.stringify({ run: RUN, ...record })));
   if (entry !== undefined) await cluster.run(client.put(`${names.run('checkout', id)}s/charge`, JSON.stringify(entry)));
   await cluster.run(client.put(names.timer(0, 'checkout', id, ''), ''));
+}
+
+/** Stores a run, and returns the keys with which a new owner finishes it. */
+async function keysOfStored(id: string, record: object, entry?: object): Promise<string[]> {
+  await store(id, record, entry);
   const keys: string[] = [];
   await cluster.run(outcomeOf(await start(keys), id));
   return keys;
@@ -54,19 +58,33 @@ test('a long id gives different keys of at most 255 characters, which a crash do
   const keys: string[] = [];
   const app = await start(keys);
   const outcomes = Promise.all(['a', 'b'].map((end) => outcomeOf(app, LONG_ID + end)));
-  await cluster.until(() => keys.length === 4, 'both steps have called the bank');
+  await cluster.until(() => keys.length === 2, 'both steps have called the bank');
   await restart(cluster, app);
   await cluster.run(outcomes);
-  expect(keys).toHaveLength(10);
-  expect(new Set(keys).size).toBe(6);
+  expect(keys).toHaveLength(6);
+  expect(new Set(keys).size).toBe(4);
   for (const key of keys) expect(key).toMatch(/^orders\/checkout\/[!-~]{1,239}$/u);
 });
 
-test('a key of 255 characters stays as it is, and the longer keys of its step are shortened', async () => {
+test('a key of 255 characters stays as it is, and the longer key of its undo is shortened', async () => {
   const id = 'x'.repeat(255 - longKey('').length);
   const [first, ...others] = await keysOfStored(id, { format: 1 });
   expect(first).toBe(longKey(id));
-  expect(others.map(({ length }) => length <= 255)).toEqual([true, true]);
+  expect(others.map(({ length }) => length <= 255)).toEqual([true]);
+});
+
+test.each([
+  ['a short key', 'o1', /^`\$\{key\}\/2`$/u],
+  ['a key of 255 characters', 'x'.repeat(255 - longKey('').length), /^"orders\/checkout\/x+~[\w-]{43}"$/u],
+])('the hold for a second write with %s names the key that the write has had', async (_, id, former) => {
+  cluster.serve('bank.example', () => Response.json('booked'));
+  await store(id, { format: 1 });
+  const app = await startFlow(cluster, (run, _input, { bank }) =>
+    run.step('charge', () => bank.post('/charges').then(() => bank.post('/fees'))),
+  );
+  await cluster.advance('15s');
+  const { reason } = (await app.run(({ orders, flow }) => orders.run(flow, id)))!;
+  expect(/give it idempotencyKey: (\S+),/u.exec(reason!)?.[1]).toMatch(former);
 });
 
 test.each([
@@ -74,11 +92,11 @@ test.each([
   [
     'has begun the step',
     { format: 1 },
-    { type: 'step', at: 1, attempts: 1, error: { name: 'Error', message: 'late' } },
+    { type: 'step', at: 1_700_000_000_000, attempts: 1, error: { name: 'Error', message: 'late' } },
   ],
 ])('an older version %s, and the long keys stay', async (_what, record, entry) => {
   const key = longKey(LONG_ID);
-  expect(await keysOfStored(LONG_ID, record, entry)).toEqual([key, `${key}/2`, `${key}/undo`]);
+  expect(await keysOfStored(LONG_ID, record, entry)).toEqual([key, `${key}/undo`]);
 });
 
 test('a transaction keeps its long key, under which the database has its result', async () => {

@@ -1,98 +1,144 @@
-/** Tables for the guard of a step, the meaning of its end, and its entry. */
-import { expect, test } from 'vitest';
+/** Checks the rules for repeating a step, for all options and all histories of three failures. */
+import { describe, expect, test } from 'vitest';
 
-import { KvorumError } from '../../../../../src/errors.ts';
-import { ABANDONED_EFFECT, KEYLESS_EFFECT, UNDECLARED_EFFECT } from '../../../../../src/kit/flow/doubts.ts';
-import type { StepOutcome } from '../../../../../src/kit/flow/run/attempts/attempt-types.ts';
+import type { Evidence } from '../../../../../src/kit/flow/journal-entry.ts';
 import {
-  endOf,
-  failedEntry,
-  riskOf,
-  undoFields,
-  type StepFacts,
+  evidenceAfter,
+  isUnknown,
+  NO_EVIDENCE,
+  obstacleOf,
+  storedEvidence,
+  type FailureFacts,
+  type RepeatRules,
 } from '../../../../../src/kit/flow/run/steps/step-rules.ts';
+import { BOTH, enumerate } from '../../../../support/enumerate.ts';
 
-type Step = Partial<StepFacts>;
+const HOUR = 3_600_000;
 
-const PLAIN = { hasUndo: false, isIrreversible: false, wasInDoubt: false, isStrict: false, isExact: false };
-const EXACT = { isStrict: true, isExact: true };
-const risk = (step: Step) => riskOf({ type: 'step', ...PLAIN, ...step });
-
-const error = new Error('no response');
-const SUCCESS: StepOutcome = { value: { result: 1 }, isSettled: true };
-const REFUSAL: StepOutcome = { error, isSettled: true };
-const LOST: StepOutcome = { error, isSettled: false, mayHaveEffect: true };
-const LOST_WITHOUT_KEY: StepOutcome = { error, isSettled: false };
-const DECLINED: StepOutcome = { error: Object.assign(new Error('declined'), { status: 402 }), isSettled: false };
-const UNSTORED: StepOutcome = { error, isSettled: true, unstored: { result: 1n } };
-const FOREIGN: StepOutcome = {
-  error: new KvorumError('ERR_NOT_OWNER', '', { details: { entity: 'a' } }),
-  isSettled: true,
-};
-
-test.each<[Step, string | null]>([
-  [{ hasUndo: true }, null],
-  [{ isStrict: true }, null],
-  [{ isStrict: true, hasUndo: true }, 'outcome'],
-  [{ isStrict: true, isIrreversible: true }, 'outcome'],
-  [{ wasInDoubt: true }, 'outcome'],
-  [EXACT, 'key'],
-  [{ ...EXACT, hasUndo: true }, 'outcome'],
-  [{ ...EXACT, hasUndo: true, type: 'tx' }, null],
-])('the guard of %j is %s', (step, guard) => {
-  expect(risk(step).guard).toBe(guard);
+const RULES = enumerate<RepeatRules>({
+  effect: ['declared', 'possible', 'none'],
+  attempts: [undefined, 1, 3],
+  retryForMs: [undefined, HOUR, 72 * HOUR],
+});
+const FAILURES = enumerate<FailureFacts>({
+  verdict: ['waited', 'rolled back', 'rejected', 'lost'],
+  hasUsedKey: BOTH,
+  isUnavailable: BOTH,
 });
 
-test.each<[string, Step, StepOutcome, object, object?]>([
-  ['a success', { hasUndo: true }, SUCCESS, {}],
-  ['a refusal', { hasUndo: true }, REFUSAL, {}],
-  ['a declined card', { hasUndo: true }, DECLINED, {}],
-  ['a lost response before an undo', { hasUndo: true }, LOST, { warning: '' }],
-  ['the same without a key', { hasUndo: true }, LOST_WITHOUT_KEY, { warning: KEYLESS_EFFECT }],
-  ['a lost response without an undo', {}, LOST, { warning: UNDECLARED_EFFECT, isInDoubt: true }],
-  ['the same without a key', {}, LOST_WITHOUT_KEY, {}],
-  ['the same in another step', {}, LOST, { warning: UNDECLARED_EFFECT }, { isInner: true }],
-  ['the same after a cancel', {}, LOST, { warning: ABANDONED_EFFECT, isInDoubt: true }, { isGone: true }],
-  [
-    'a cancelled irreversible step',
-    { isIrreversible: true },
-    LOST_WITHOUT_KEY,
-    { warning: ABANDONED_EFFECT },
-    { isGone: true },
-  ],
-  ['a failed transaction', { type: 'tx' }, LOST, {}],
-  ['a result that cannot be stored', { hasUndo: true, isStrict: true }, UNSTORED, { warning: '', isBug: true }],
-  ['the same after a cancel', { hasUndo: true, isStrict: true }, UNSTORED, {}, { isGone: true }],
-  ['an entity of another instance', { isStrict: true }, FOREIGN, { isBug: true }],
-  ['the same without strict', {}, FOREIGN, {}],
-])('the end of %s: %j', (_, step, outcome, end, caller = {}) => {
-  const got = endOf(risk(step), outcome, { isInner: false, isGone: false, ...caller });
-  expect(got).toEqual({ warning: null, isInDoubt: false, isBug: false, ...end });
+interface History {
+  readonly rules: RepeatRules;
+  /** An owner was lost during an attempt before these failures. */
+  readonly isLeftOpen: boolean;
+  readonly failures: readonly FailureFacts[];
+  readonly evidence: Evidence;
+}
+
+function longer(histories: readonly History[]): History[] {
+  return histories.flatMap((before) =>
+    FAILURES.map((failure) => ({
+      ...before,
+      failures: [...before.failures, failure],
+      evidence: evidenceAfter(before.rules, before.evidence, failure),
+    })),
+  );
+}
+
+describe('the evidence of a step', () => {
+  const starts = enumerate({
+    rules: RULES.filter((rules) => !rules.attempts && !rules.retryForMs),
+    isLeftOpen: BOTH,
+  }).map((start): History => ({ ...start, failures: [], evidence: storedEvidence(undefined, start.isLeftOpen) }));
+  const histories = [starts, longer(starts), longer(longer(starts)), longer(longer(longer(starts)))].flat();
+
+  /** A rollback clears all attempts before it, and a wait is no attempt. */
+  function openPart({ failures, isLeftOpen }: History): { attempts: FailureFacts[]; isLeftOpen: boolean } {
+    const rollback = failures.findLastIndex(({ verdict }) => verdict === 'rolled back');
+    const attempts = failures.slice(rollback + 1).filter(({ verdict }) => verdict !== 'waited');
+    return { attempts, isLeftOpen: isLeftOpen && rollback < 0 };
+  }
+
+  test('says unknown if and only if the step is guarded, and an attempt may have taken effect', () => {
+    const isWrong = (history: History): boolean => {
+      const { attempts, isLeftOpen } = openPart(history);
+      const expected = {
+        declared: isLeftOpen || attempts.length > 0,
+        possible: isLeftOpen || attempts.some(({ hasUsedKey }) => hasUsedKey),
+        none: false,
+      };
+      return isUnknown(history.rules, history.evidence) !== expected[history.rules.effect];
+    };
+    expect(histories.find(isWrong)).toBeUndefined();
+  });
+
+  test('keeps a lost response of a guarded step, and invents none', () => {
+    const isWrong = (history: History): boolean => {
+      const { attempts, isLeftOpen } = openPart(history);
+      const { effect } = history.rules;
+      const lost = attempts.filter(({ verdict }) => verdict === 'lost');
+      const isGuarded = lost.some(({ hasUsedKey }) => effect === 'declared' || (effect === 'possible' && hasUsedKey));
+      return history.evidence.hasLostResponse ? !isLeftOpen && lost.length === 0 : isLeftOpen || isGuarded;
+    };
+    expect(histories.find(isWrong)).toBeUndefined();
+  });
+
+  test('counts the attempts until one uses the key, and outages only for a declared effect', () => {
+    const isWrong = (history: History): boolean => {
+      const { attempts } = openPart(history);
+      const { hasUsedKey = false, keylessAttempts = 0 } = history.evidence;
+      const isKeyed = attempts.some((attempt) => attempt.hasUsedKey);
+      const counted = attempts.filter(({ isUnavailable }) => !isUnavailable || history.rules.effect === 'declared');
+      return hasUsedKey !== isKeyed || keylessAttempts !== (isKeyed ? 0 : counted.length);
+    };
+    expect(histories.find(isWrong)).toBeUndefined();
+  });
+
+  test('survives a handoff, and gains a lost response in a crash', () => {
+    for (const text of new Set(histories.map(({ evidence }) => JSON.stringify(evidence)))) {
+      const stored = JSON.parse(text) as Evidence;
+      expect(storedEvidence(stored, false)).toEqual(stored);
+      expect(storedEvidence(stored, true)).toEqual({ ...stored, hasLostResponse: true });
+    }
+  });
 });
 
-test.each<[string, Step, StepOutcome, object, object]>([
-  ['a success without an undo', { hasUndo: false }, SUCCESS, {}, {}],
-  ['a success', {}, SUCCESS, { keyUse: { hasUsedKey: true }, hasChild: true }, { undo: 'open' }],
-  ['a refusal', {}, REFUSAL, { keyUse: { hasUsedKey: true } }, { undo: 'open', hasUsedKey: true }],
-  ['a lost response', {}, LOST, { hasChild: true }, { undo: 'unknown', hasChild: true }],
-  ['a doubt', { hasUndo: false }, LOST, { isInDoubt: true }, { isInDoubt: true }],
-  ['a settle of an operator', {}, { ...SUCCESS, isSettled: false }, { isAnswered: true }, { undo: 'open' }],
-  ['a result that cannot be stored', {}, UNSTORED, {}, { undo: 'unknown' }],
-  ['a lost commit', { type: 'tx' }, LOST, {}, { undo: 'open' }],
-  ['a rollback', { type: 'tx' }, REFUSAL, { isRolledBack: true }, {}],
-])('the undo fields after %s', (_, step, outcome, given, fields) => {
-  const facts = { isRolledBack: false, isAnswered: false, keyUse: undefined, isInDoubt: false, hasChild: false };
-  expect(undoFields(risk({ hasUndo: true, ...step }), outcome, { ...facts, ...given })).toEqual(fields);
-});
+describe('a step with an unknown outcome', () => {
+  const cases = enumerate<{ rules: RepeatRules; evidence: Evidence; ageMs: number }>({
+    rules: RULES.filter(({ effect }) => effect !== 'none'),
+    evidence: [NO_EVIDENCE, { hasUsedKey: true }, ...[1, 2, 3, 9, 10].map((keylessAttempts) => ({ keylessAttempts }))],
+    ageMs: [0, HOUR - 1, HOUR, 23 * HOUR - 1, 23 * HOUR, 72 * HOUR - 1, 72 * HOUR],
+  }).map(({ rules, evidence, ageMs }) => ({
+    ...rules,
+    keyless: evidence.keylessAttempts ?? 0,
+    ageMs,
+    obstacle: obstacleOf(rules, evidence, ageMs),
+  }));
+  type Case = (typeof cases)[number];
+  const hasNoLimit = ({ attempts, retryForMs }: Case): boolean => attempts === undefined && retryForMs === undefined;
 
-test('a failed entry says whether its outcome is unknown, and whether the function may see it', () => {
-  const outcomeOf = (type: 'step' | 'tx', outcome: StepOutcome): unknown =>
-    failedEntry({ type }, outcome, new KvorumError('ERR_TIMEOUT', 'no response'), false).error!.fields?.['outcome'];
-  expect([outcomeOf('step', LOST), outcomeOf('step', REFUSAL), outcomeOf('tx', LOST)]).toEqual([
-    'unknown',
-    'none',
-    'none',
-  ]);
-  expect(failedEntry({ type: 'step' }, REFUSAL, error, true).isWithheld).toBe(true);
-  expect(failedEntry({ type: 'step', undo: 'open' }, SUCCESS, error, false).undo).toBe('unknown');
+  /** The first matching row counts. */
+  const TABLE: [string, (step: Case) => boolean, Case['obstacle']][] = [
+    ['has attempts: 1', ({ attempts }) => attempts === 1, 'atMostOnce'],
+    [
+      'has an effect, and no key',
+      (step) => step.effect === 'declared' && hasNoLimit(step) && step.keyless > 0,
+      'noKey',
+    ],
+    [
+      'was left open, and has failed ten times without a key',
+      (step) => hasNoLimit(step) && step.keyless >= 10,
+      'noKey',
+    ],
+    ['has used up its attempts without a key', ({ attempts = Infinity, keyless }) => keyless >= attempts, 'noKey'],
+    ['is within its retryFor', ({ retryForMs = 0, ageMs }) => ageMs < retryForMs, undefined],
+    ['is past its retryFor', ({ retryForMs }) => retryForMs !== undefined, 'retryFor'],
+    ['is younger than 23 hours', ({ ageMs }) => ageMs < 23 * HOUR, undefined],
+    ['is older', () => true, 'oldKey'],
+  ];
+
+  test.each(TABLE)('has the obstacle of its row if it %s', (name, _isMet, obstacle) => {
+    const matching = cases.filter((step) => TABLE.find(([, isMet]) => isMet(step))![0] === name);
+    expect(matching.length).toBeGreaterThan(0);
+    expect(matching.find((step) => step.obstacle !== obstacle)).toBeUndefined();
+  });
 });

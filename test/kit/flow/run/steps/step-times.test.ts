@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import type { Flows } from '../../../../../src/kit/flow/flows.ts';
-import type { JournalEntry } from '../../../../../src/kit/flow/records.ts';
+import type { JournalEntry } from '../../../../../src/kit/flow/journal-entry.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment } from '../../../sim.ts';
 import type { FlowProcess } from '../../flow-process.ts';
@@ -35,7 +35,7 @@ const pay = (flows: Flows, process: FlowProcess): void => {
       await work();
       if (++attempts === 1) throw new Error('busy');
     };
-    await run.step('charge', charge, { undo: work });
+    await run.step('charge', charge, { undo: work, retryFor: '1m' });
     await run.sleep('60s');
     await run.step('ship', work, { undo: () => new Promise(() => undefined) });
     await run.waitFor('cancel');

@@ -1,14 +1,14 @@
 /** A deadline is fixed once, and a sleep without a name does not end early. */
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 
-import type { KvorumError, Run } from '../../../../../src/kit/index.ts';
+import type { Run } from '../../../../../src/kit/index.ts';
 import { ID, LedgerWorld } from '../../ledger-world.ts';
 import type { Code } from '../../ledger-world.ts';
 
 const HOUR_MS = 3_600_000;
 
 function flowOf(work: (run: Run<number>) => Promise<unknown>): Code {
-  return (orders) => orders.flow('checkout', work, { onBug: 'hold' });
+  return (orders) => orders.flow('checkout', work);
 }
 
 /** Returns the hours from the start of the order to each of its open deadlines. */
@@ -54,17 +54,16 @@ test('a deadline that begins with a step is part of the commit of that step', as
   expect(entries.map(({ modRevision }) => modRevision - entries[0]!.createRevision)).toEqual([0, 0]);
 });
 
-/** Form → the limit, its end in hours after a hold of two, and whether the flow gets a warning. */
-const LIMITS: Record<string, [(date: number, now: number) => number | string | Date, number, boolean]> = {
-  'a Date': [(date) => new Date(date), 5, false],
-  'the text of a date': [(date) => new Date(date).toISOString(), 5, false],
-  'date - run.now()': [(date, now) => date + 1 - now, 5, true],
-  'whole seconds': [() => HOUR_MS, 3, true],
+/** Form → the limit, and its end in hours after a hold of two. */
+const LIMITS: Record<string, [(date: number, now: number) => number | string | Date, number]> = {
+  'a Date': [(date) => new Date(date), 5],
+  'the text of a date': [(date) => new Date(date).toISOString(), 5],
+  'date - run.now()': [(date, now) => date + 1 - now, 5],
+  'whole seconds': [() => HOUR_MS, 3],
 };
 
 test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a hold and a replay', async (form) => {
-  const [limitOf, hours, isWarned] = LIMITS[form]!;
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  const [limitOf, hours] = LIMITS[form]!;
   const world = await LedgerWorld.create();
   const code = (hasBug: boolean): Code =>
     flowOf(async (run) => {
@@ -81,22 +80,18 @@ test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a
   await world.up(code(false));
   await world.cluster.advance('15s');
   expect(world.effects).toEqual(['ended']);
-  expect(warn.mock.calls.filter(([text]) => String(text).includes('run.now()'))).toHaveLength(Number(isWarned));
 });
 
-test('a date in the past ends at once, and an invalid date or a time without a zone is refused', async () => {
+test.each([
+  ...[new Date(0), '2001-02-28', '2001-02-28T23:30-05:00'].map((date) => [date, 'finished'] as const),
+  ...[new Date(Number.NaN), '2001-02-30', '2001-02-28T09:00', '2001-02-28T25:00Z', '2001-'].map(
+    (date) => [date, 'held'] as const,
+  ),
+])('a sleep until %s leaves its run %s at once, despite a catch', async (date, state) => {
   const world = await LedgerWorld.create();
-  const past = [new Date(0), '2001-02-28', '2001-02-28T23:30-05:00'];
-  const wrong = [new Date(Number.NaN), '2001-02-30', '2001-02-28T09:00', '2001-02-28T25:00Z', '2001-'];
-  const codes: unknown[] = [];
-  await world.up(
-    flowOf(async (run) => {
-      for (const date of [...past, ...wrong]) codes.push(await run.sleep(date).catch(({ code }: KvorumError) => code));
-    }),
-  );
+  await world.up(flowOf((run) => run.sleep(date).catch(() => null)));
   await world.start();
-  await world.cluster.advance('5s');
-  expect(codes).toEqual([...past.map(() => null), ...wrong.map(() => 'ERR_INVALID_ARGUMENT')]);
+  expect((await world.order()).state).toBe(state);
 });
 
 test('after a hold, a text and a number from another clock count from the present', async () => {
@@ -132,33 +127,40 @@ test('a message that has come during a hold wins against a date that has passed'
   expect(world.effects).toEqual(['shipped']);
 });
 
-test('sleeps with jitter keep their deadlines if their branches ask in another order', async () => {
-  const world = await LedgerWorld.create();
-  let calls = 0;
-  const code = flowOf((run) => {
-    const replays = calls++;
-    const branch = async (name: string, readMs: number, hours: number): Promise<void> => {
-      await world.delay(readMs);
-      await run.sleep(hours * HOUR_MS + 5000 * replays);
-      await run.step(name, world.effect(name));
-    };
-    return Promise.all([branch('thank', 10 + 20 * replays, 1), branch('pay out', 20, 336)]);
-  });
-  await replayAfter(world, 2, code);
-  expect([world.effects, await deadlinesOf(world)]).toEqual([['thank'], [336]]);
-});
-
 test.each([
-  ['9h', 9],
-  ['3h', 5],
-])('a sleep of 5h without a name that is now %s has the later deadline, and is reported', async (duration, hours) => {
-  const world = await LedgerWorld.create();
-  await replayAfter(
-    world,
-    2,
-    flowOf((run) => run.sleep('5h')),
-    flowOf((run) => run.sleep(duration)),
-  );
-  expect(await deadlinesOf(world)).toEqual([hours]);
-  expect(world.reports).toEqual([expect.stringContaining('Give the sleep the option name')]);
-});
+  [true, ['thank'], [336]],
+  [false, [], [1, 336]],
+])(
+  'sleeps with jitter whose branches ask in another order go on only with names (%s)',
+  async (hasNames, effects, hours) => {
+    const world = await LedgerWorld.create();
+    let calls = 0;
+    const code = flowOf((run) => {
+      const replays = calls++;
+      const branch = async (name: string, readMs: number, least: number): Promise<void> => {
+        await world.delay(readMs);
+        await run.sleep(least * HOUR_MS + 5000 * replays, hasNames ? { name } : {});
+        await run.step(name, world.effect(name));
+      };
+      return Promise.all([branch('thank', 10 + 20 * replays, 1), branch('pay out', 20, 336)]);
+    });
+    await replayAfter(world, 2, code);
+    expect([world.effects, await deadlinesOf(world)]).toEqual([effects, hours]);
+    expect((await world.order()).state).toBe(hasNames ? 'waiting' : 'held');
+  },
+);
+
+test.each(['9h', '3h'])(
+  'a sleep of 5h without a name that is now %s holds its run, and keeps its deadline',
+  async (duration) => {
+    const world = await LedgerWorld.create();
+    await replayAfter(
+      world,
+      2,
+      flowOf((run) => run.sleep('5h')),
+      flowOf((run) => run.sleep(duration)),
+    );
+    expect(await deadlinesOf(world)).toEqual([5]);
+    expect(world.reports).toEqual([expect.stringMatching(/is held.*\{ name: 'NAME', was: 'sleep\/1' \}/u)]);
+  },
+);

@@ -34,6 +34,13 @@ async function owner(work: (run: Run) => Promise<unknown>, { again = false } = {
 
 const send = (data: unknown): Promise<void> => cluster.run(caller.flows.send('pack', ID, 'packed', data));
 
+/** Starts the run, and returns why it has stopped. */
+async function stopOfRun(): Promise<unknown> {
+  await cluster.run(caller.flows.startRun('pack', ID, undefined));
+  await cluster.advance(1000);
+  return (await cluster.run(caller.flows.describe('pack', ID)))?.stop;
+}
+
 /** Results of two waits. An error counts as its message. */
 const packs =
   (schema: z.ZodType) =>
@@ -62,21 +69,19 @@ test('data is validated once: a replay with another schema gets the same results
   ]);
 });
 
-test('a run that does not catch a message without the right data fails', async () => {
+test('a run that does not catch a message without the right data is held', async () => {
   await owner(async (run) => {
     const packed = await run.waitFor('packed', { schema: parcel });
     expectTypeOf(packed).toEqualTypeOf<{ readonly data: { parcel: string; at: Date } } | null>();
     expectTypeOf(await run.waitFor('packed')).toEqualTypeOf<{ readonly data: unknown } | null>();
   });
   await send('4711');
-  const failure = await cluster.run(caller.flows.execute('pack', ID, undefined).catch((error: unknown) => error));
-  expect(failure).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', details: { issues: [{ path: '' }] } });
+  expect(await stopOfRun()).toMatchObject({ kind: 'invalidMessage', wait: 'wait/packed/1' });
 });
 
-test('a schema that is none is refused', async () => {
+test('a schema that is none holds the run', async () => {
   await owner((run) => run.waitFor('packed', { schema: { type: 'object' } as unknown as typeof parcel }));
-  const failure = await cluster.run(caller.flows.execute('pack', ID, undefined).catch((error: unknown) => error));
-  expect(failure).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', message: expect.stringContaining('Standard Schema') });
+  expect(await stopOfRun()).toMatchObject({ kind: 'mistake', problem: expect.stringContaining('Standard Schema') });
 });
 
 test('a message is sent if and only if the run has got it, wherever the sender pauses', async () => {

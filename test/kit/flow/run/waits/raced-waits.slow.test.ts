@@ -70,8 +70,8 @@ describe('a flow', () => {
     const [app, outcome] = await begin(async (run, _input, { delay }) => {
       const log: unknown[] = [];
       for (;;) {
-        const waits = ['order', 'add', 'remove'].map(async (name) => [name, (await run.waitFor(name))?.data]);
-        const [name, item] = await Promise.race(waits);
+        const first = await Promise.race(['order', 'add', 'remove'].map((name) => run.waitFor(name)));
+        const [name, item] = first!.data as readonly string[];
         if (name === 'order') return log;
         log.push([name, item]);
         await run.step(`price ${log.length}`, () => delay(1000));
@@ -84,11 +84,11 @@ describe('a flow', () => {
       ['remove', 'cup'],
     ] as const;
     for (const [name, item] of sent) {
-      await send(app, name, item);
+      await send(app, name, [name, item]);
       await cluster.advance(100);
       if (crashes) await restart(cluster, app);
     }
-    await send(app, 'order');
+    await send(app, 'order', ['order']);
     expect(await cluster.run(outcome)).toEqual(sent);
   });
 
@@ -106,8 +106,15 @@ describe('a flow', () => {
     expect(await cluster.run(outcome)).toBe(2);
   });
 
-  test('races a wrapped wait with a step, and the newest wait gets the message', async () => {
-    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+  async function expectMistake(app: FlowApp, message: string): Promise<void> {
+    expect(await app.run(({ orders, flow }) => orders.run(flow, '1'))).toMatchObject({
+      state: 'held',
+      stop: { kind: 'mistake', problem: expect.stringContaining(message) },
+    });
+  }
+
+  test('races a wrapped wait with a step, and is held in its second round', async () => {
+    const [app] = await begin(async (run, _input, { delay }) => {
       const isCancelled = async (): Promise<boolean> => (await run.waitFor('cancel')) !== null;
       for (let round = 1; round <= 3; round++) {
         if (await Promise.race([isCancelled(), run.step(`poll ${round}`, () => delay(8000).then(() => false))]))
@@ -115,9 +122,8 @@ describe('a flow', () => {
       }
       return 'not cancelled';
     });
-    await cluster.advance('10s');
-    await send(app, 'cancel');
-    expect(await cluster.run(outcome)).toBe(2);
+    await cluster.advance('20s');
+    await expectMistake(app, 'cancel');
   });
 
   test('sleeps between its races, and gets a message of that time in the next race', async () => {
@@ -211,16 +217,16 @@ describe('a flow', () => {
     expect(await cluster.run(outcome)).toEqual(['packed', 'paid']);
   });
 
-  test('sleeps after a race whose end is hidden, and onError names the message that is lost', async () => {
-    const [app, outcome] = await begin(async (run) => {
+  test('sleeps after a race whose end is hidden, and is held before it misses the message', async () => {
+    const [app] = await begin(async (run) => {
       await Promise.race([run.waitFor('paid'), run.sleep('1s').then(() => null)]);
       await run.sleep('9s');
       return await run.waitFor('paid', { timeout: '1s' });
     });
     await cluster.advance('3s');
     await send(app, 'paid');
-    await cluster.run(outcome);
-    expect(app.errors).toMatchObject([{ message: expect.stringMatching(/has taken a message paid.*Promise.race/u) }]);
+    await cluster.advance('10s');
+    await expectMistake(app, 'paid');
   });
 
   test('races the same promise again, and gets its message during a step', async () => {
