@@ -141,3 +141,14 @@ test.for([
   expect([(await world.repair({ action: 'cancel' })).state, world.bookings]).toEqual([state, bookings]);
   if (!hasKey) expect((await world.settle('charge', { result: 'ch_1' })).state).toBe('cancelled');
 });
+
+test('a crash does not repeat a step without a key that has failed while a parallel step was stopped', async () => {
+  const code: Code = (run, { sdk }) => {
+    const pay = (name: string): Promise<unknown> => run.step(name, () => sdk(name), { irreversible: true });
+    return Promise.all([pay('a'), run.sleep('3s').then(() => pay('b'))]);
+  };
+  const world = await PaymentWorld.start(code, { a: ['lost'], b: ['lost'] });
+  await world.after('5s');
+  await world.crash();
+  expect([(await world.after('5s')).state, world.requests]).toEqual(['stuck', ['a', 'b']]);
+});

@@ -276,6 +276,13 @@ export const payments = inArea('kit', [
     replace: ';',
   },
   {
+    name: 'second-stop-is-not-stored',
+    file: 'src/kit/flow/run/attempts/step-failures.ts',
+    about: 'The failure that blocks a step is stored, also beside the stop of another step.',
+    find: '    this.#saved = this.#last;\n    void this.#run.save();\n',
+    replace: '',
+  },
+  {
     name: 'last-release-passes-a-stop',
     file: 'src/kit/flow/run/journal/stop-barrier.ts',
     about: 'An instance of 0.10.0 leaves a run alone that waits for an operator.',

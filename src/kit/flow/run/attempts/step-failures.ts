@@ -32,6 +32,8 @@ export class StepFailures {
   #storedKeyless = 0;
   #isDoubtStored: boolean;
   #isTimeStored = false;
+  /** Failure that has blocked the step, once its commit has begun. */
+  #saved: FailedAttempt | null = null;
 
   constructor(owner: FailingOwner, run: FailingRun, control: AttemptControl, options: AttemptOptions, kept: number) {
     const { environment } = owner.context;
@@ -88,6 +90,10 @@ export class StepFailures {
     if (this.#last !== null && (!this.#isDoubtStored || guard.isBlocked)) this.#store();
     this.#isDoubtStored = true;
     guard.show();
+    // The run may keep the stop of a parallel step, and then makes no commit for this one.
+    if (!guard.isBlocked || this.#last === this.#saved || this.#run.hasLeft) return;
+    this.#saved = this.#last;
+    void this.#run.save();
   }
 
   /** The run is evicted during a pause. */

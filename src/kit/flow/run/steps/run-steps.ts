@@ -13,9 +13,11 @@
  *
  * step-rules.ts follows a payment whose response is lost.
  *
- * `perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
+ * `#perform` has all the `await`s of a step. Stored races depend on their number (ADR 0042), so its
  * helpers are synchronous.
  */
+import { currentAttempt } from '../../../calls/attempt-calls.ts';
+import { currentContext } from '../../../calls/call-context.ts';
 import type { JournalEntry, StepEntry } from '../../journal-entry.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import { forever, otherType } from '../calls/call-results.ts';
@@ -48,6 +50,8 @@ export class RunSteps {
   readonly #open = new Map<string, StepEntry>();
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
   readonly #uncertain = new Map<string, StepEntry>();
+  /** Key of a step, and type and name of an inner step → the last attempt that has asked for it. */
+  readonly #inner = new Map<string, { readonly attempt: object; readonly outcome: Promise<unknown> }>();
   #isInterrupted = false;
   /** Set by `start`. */
   #messages!: MessageCounts;
@@ -65,7 +69,20 @@ export class RunSteps {
     this.#messages = new MessageCounts(this.#journal, this.#run.replay.positions);
   }
 
-  async perform(
+  /** A further attempt of a step gets the outcomes of its inner steps again, as after a crash. */
+  perform(given: string, type: 'step' | 'tx', declared: DeclaredStep, isAwaited: () => boolean): Promise<unknown> {
+    const attempt = currentAttempt();
+    if (attempt === undefined || !this.#calls.isInAttempt) return this.#perform(given, type, declared, isAwaited);
+    const id = `${currentContext().idempotencyKey!} ${type} ${given}`;
+    const earlier = this.#inner.get(id);
+    const isAskedAgain =
+      earlier !== undefined && earlier.attempt !== attempt && this.#journal.record.failure === undefined;
+    const outcome = isAskedAgain ? earlier.outcome : this.#perform(given, type, declared, isAwaited);
+    this.#inner.set(id, { attempt, outcome: earlier?.outcome ?? outcome });
+    return outcome;
+  }
+
+  async #perform(
     given: string,
     type: 'step' | 'tx',
     declared: DeclaredStep,
