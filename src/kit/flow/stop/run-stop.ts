@@ -63,7 +63,7 @@ export interface LostWritesStop {
   /** The first five writes, and the number of all. */
   readonly writes: readonly LostWrite[];
   readonly count: number;
-  /** What else changes the keys of any of the writes, or has changed them. */
+  /** Other past or future changes to the keys of the lost writes. */
   readonly caveats: readonly ('skipped undo' | 'past undo' | 'next attempt' | 'starts')[];
   readonly areAllOpen: boolean;
   readonly hasEnded: boolean;

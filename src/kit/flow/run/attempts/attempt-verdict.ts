@@ -15,7 +15,7 @@ import { CancelledError } from '../../repair/cancelled-error.ts';
 /**
  * - `waited`: the attempt has only waited for a permit.
  * - `rolled back`: a transaction with the key of the step has shown that the step had no effect.
- * - `refused`: the step has failed for good.
+ * - `refused`: the step has failed permanently.
  * - `rejected`: this attempt had no effect, but that says nothing about earlier ones.
  * - `lost`: this attempt may have taken effect.
  */

@@ -15,7 +15,7 @@ import { startOfStep } from '../steps/step-guard.ts';
 import { DEFAULT_ATTEMPTS, KEY_MS, storedEvidence } from '../steps/step-rules.ts';
 import { undoOptions } from './undo-options.ts';
 
-/** Stands in for a step that the code has not reached, so that only an operator can resolve it. */
+/** Placeholder for a step that the code has not reached. Only an operator can resolve it. */
 const UNREACHED: DeclaredStep = {
   work: () => Promise.reject(new Error('the code has not reached this step')),
   undo: undefined,

@@ -352,7 +352,7 @@ export class Journal {
   #change(fields: Partial<RunRecord>): void {
     this.#record = { ...this.#record, ...fields };
     const barrier = this.key + STOP_BARRIER_PART;
-    // A mismatch may take the place of a stop that still applies, so the barrier outlasts that.
+    // A mismatch may replace a stop that still applies, so the barrier stays.
     const needsBarrier =
       (this.#hasStopBarrier && this.#record.stuck !== undefined) || needsStopBarrier(this.#record, this.entries);
     if (needsBarrier && !this.#hasStopBarrier) {

@@ -15,7 +15,7 @@ import type { Verdict } from '../attempts/attempt-verdict.ts';
 export const KEY_MS = 23 * 3_600_000;
 export const DEFAULT_ATTEMPTS = 10;
 
-/** What the code says about a step or undo. */
+/** Options of a step or undo that decide whether it may be repeated. */
 export interface RepeatRules {
   /**
    * - `declared`: it has an undo, is irreversible, or is an undo.

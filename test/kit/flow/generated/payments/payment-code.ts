@@ -12,7 +12,7 @@ export interface OrderInput {
 
 export const ORDER: kit.Flow<OrderInput, string> = { name: 'order' };
 
-/** What the code of one process finds around it. */
+/** Dependencies of the flow code in one process. */
 export interface Shop {
   readonly kit: typeof kit;
   readonly service: kit.Service;

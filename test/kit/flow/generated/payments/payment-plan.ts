@@ -2,7 +2,7 @@
 import { Random } from '../../../../../src/testing/index.ts';
 
 /**
- * What happens to one request. The provider books and then fails (`broken`, `500`), books or even
+ * Fault of a single request. The provider books and then fails (`broken`, `500`), books or even
  * receives it only after the caller's time limit (`slow`, `delayed`), or does not book it.
  */
 export type Mishap = 'broken' | '500' | 'slow' | 'delayed' | 'unreachable' | '503' | '429' | 'expired token';
@@ -36,7 +36,7 @@ export interface Payment {
   readonly isDeclined?: boolean;
   readonly attempts?: number | undefined;
   readonly timeout?: string | undefined;
-  /** What else the step does. A `token` is fetched with a write, unless the process has one. */
+  /** Other work of the step. A `token` is fetched with a write, unless the process has one. */
   readonly before?: 'token' | 'read' | 'sleep' | undefined;
   readonly after?: 'read' | 'step' | 'typo' | undefined;
   /** The flow catches each error of the step, and charges this card. */
