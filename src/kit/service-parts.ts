@@ -8,7 +8,7 @@ import type { Registry } from 'prom-client';
 import { durationMs } from '../base/duration-option.ts';
 import { REAL_ENVIRONMENT } from '../base/environment.ts';
 import { warn } from '../base/warning.ts';
-import { messageOf } from '../errors.ts';
+import { storedMessage } from './flow/stored-error.ts';
 import { Caches } from './cache/caches.ts';
 import { HttpClients } from './http/http-clients.ts';
 import { RateLimits } from './rate-limit/rate-limits.ts';
@@ -128,7 +128,7 @@ export class ServiceParts {
       this.#options.onError(error, context);
       return;
     }
-    const text = messageOf(error);
+    const text = storedMessage(error);
     const cell = context.cell === undefined ? '' : ` cell ${context.cell},`;
     const key = context.key === undefined ? '' : ` of ${JSON.stringify(context.key)}`;
     const { attempt, nextAttemptAt } = context;

@@ -1,4 +1,5 @@
 /** Error that a repetition cannot repair. */
+import { KvorumError } from '../../errors.ts';
 
 const BRAND = Symbol.for('kvorum.kit.nonRetryable');
 
@@ -24,4 +25,15 @@ export class NonRetryableError extends Error {
   static is(error: unknown): error is NonRetryableError {
     return typeof error === 'object' && error !== null && BRAND in error;
   }
+}
+
+/**
+ * Gives the error of `httpClient` the `details` of its response, which its cause has. They are not
+ * enumerable, so that a journal stores them once. Fields such as `status` would be shorter, but
+ * Express and Fastify would answer their own caller with the status and headers of this response.
+ */
+export function withResponse<Failure extends Error>(error: Failure): Failure {
+  const { cause, message } = error;
+  if (!KvorumError.is(cause, 'ERR_HTTP_RESPONSE') || cause.message !== message || 'details' in error) return error;
+  return Object.defineProperty(error, 'details', { value: cause.details, writable: true, configurable: true });
 }

@@ -121,8 +121,10 @@ export interface HttpClientParts {
 
 /**
  * Calls another service. Responses other than 2xx are errors: a NonRetryableError for 3xx and 4xx
- * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE, which has `details.status` and
- * `details.body`. A NonRetryableError has such an error as its `cause`.
+ * (except 408, 425 and 429), otherwise ERR_HTTP_RESPONSE. Both have the response as
+ * `details.status`, `details.headers` and `details.body`, and their message quotes the start of the
+ * body. Headers that may be credentials, such as `set-cookie`, are left out. The `cause` of such a
+ * NonRetryableError is an ERR_HTTP_RESPONSE.
  *
  * If the service has no registered instance, calls wait for one: up to 3 s from the first such
  * call, and at most half of their time limit. After that, they fail at once with ERR_NO_INSTANCE.

@@ -1,14 +1,20 @@
 /** One HTTP request of an `HttpClient` and its answer. */
 import { hintIn } from '../../client/shards/not-owner.ts';
 import { KvorumError } from '../../errors.ts';
-import { NonRetryableError } from '../calls/non-retryable-error.ts';
+import { NonRetryableError, withResponse } from '../calls/non-retryable-error.ts';
+import { readBody, type ResponseBody } from './response-body.ts';
+import { withoutSecrets } from '../calls/secret-headers.ts';
 
-/** Response of another service. Plain data, so a step can return it. */
+/** Response of another service. A step can return it, unless the flow needs a body of bytes. */
 export interface HttpAnswer<Body = unknown> {
   readonly status: number;
   /** By name in lower case. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Parsed JSON if the response says that it is JSON, otherwise text. Null without a body. */
+  /**
+   * Parsed JSON if the response says that it is JSON. A string for text, XML, or a response without
+   * a content type. A `Uint8Array` for any other type, such as a PDF, and for text that is not
+   * valid in its charset. Null without a body.
+   */
   readonly body: Body;
 }
 
@@ -22,7 +28,11 @@ export interface HttpRequest {
 }
 
 /** Codes of a failed connection after which the request was certainly not sent. */
-const NOT_SENT: ReadonlySet<unknown> = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EHOSTUNREACH', 'ENETUNREACH']);
+const NOT_SENT: ReadonlySet<unknown> = new Set(['ECONNREFUSED', 'ENOTFOUND']);
+/** Codes that an open connection can get too, after the receiver has got the request. */
+const UNREACHABLE: ReadonlySet<unknown> = new Set(['EHOSTUNREACH', 'ENETUNREACH']);
+/** Characters of a body that the message of an error quotes. */
+const QUOTED_LENGTH = 200;
 
 /** Statuses 4xx after which the same request may succeed. */
 const TRANSIENT: ReadonlySet<number> = new Set([408, 425, 429]);
@@ -59,27 +69,18 @@ export async function exchange(url: URL, request: HttpRequest): Promise<HttpAnsw
   const { method, headers, body, signal, maxResponseBytes } = request;
   const what = `${method} ${url.origin}${url.pathname}`;
   let response: Response;
-  let text: string;
+  let content: ResponseBody;
   try {
     // A redirection could lead the request and its credentials to another host.
     response = await request.fetch(url, { method, headers, body, signal, redirect: 'manual' });
-    text = await readText(response, maxResponseBytes, what);
+    content = await readBody(response, maxResponseBytes, what);
   } catch (error) {
     if (signal.aborted) throw signal.reason;
     throw KvorumError.is(error) ? error : connectionError(what, method, error);
   }
-  const answer = { status: response.status, headers: Object.fromEntries(response.headers) };
-  const isJson = /^application\/(?:[\w.-]+\+)?json\b/iu.test(response.headers.get('content-type') ?? '');
-  let parsed: unknown = text === '' ? null : text;
-  let isMalformed = false;
-  try {
-    if (isJson && text !== '') parsed = JSON.parse(text);
-  } catch {
-    // Reported below, with the status.
-    isMalformed = true;
-  }
-  if ((response.ok || response.status === 304) && !isMalformed) return { ...answer, body: parsed };
-  throw statusError(what, { ...answer, body: parsed });
+  const answer = { status: response.status, headers: Object.fromEntries(response.headers), body: content.body };
+  if ((response.ok || response.status === 304) && !content.isMalformed) return answer;
+  throw statusError(what, answer, content.text);
 }
 
 /**
@@ -111,17 +112,19 @@ export function isTransientResponse(headers: unknown): boolean {
   return RETRY_HEADERS.some((name) => (typeof given.get === 'function' ? given.get(name) : given[name]) === 'true');
 }
 
-function statusError(what: string, { status, headers, body }: HttpAnswer): Error {
+function statusError(what: string, { status, headers, body }: HttpAnswer, text: string | null): Error {
   const { location, date, 'retry-after': retryAfter } = headers;
   const isDate = retryAfter !== undefined && !SECONDS.test(retryAfter) && date !== undefined;
   const problem = status < 300 ? 'is not the JSON that it claims to be' : `has status ${status}`;
   const target = status >= 300 && status < 400 && location !== undefined ? `, a redirection to ${location}` : '';
   const isTransient = isTransientResponse(headers);
-  const error = new KvorumError('ERR_HTTP_RESPONSE', `the answer to ${what} ${problem}${target}`, {
+  // The body of a success may be a token.
+  const quote = status < 400 ? '' : quoteOf(text ?? '');
+  const response = { status, headers: withoutSecrets(headers), body };
+  const error = new KvorumError('ERR_HTTP_RESPONSE', `the answer to ${what} ${problem}${target}${quote}`, {
     outcome: 'unknown',
     details: {
-      status,
-      body,
+      ...response,
       ...(retryAfter !== undefined && { retryAfter }),
       ...(isDate && { date }),
       ...(isTransient && { isTransient }),
@@ -132,38 +135,30 @@ function statusError(what: string, { status, headers, body }: HttpAnswer): Error
   if (hint !== null) {
     return new KvorumError('ERR_NOT_OWNER', `${what} was refused: another instance owns shard ${hint.shard}`, {
       cause: error,
-      details: { ...hint, status, body },
+      details: { ...hint, ...response },
     });
   }
   const isFinal = status >= 300 && status < 500 && !TRANSIENT.has(status) && !isTransient;
-  return isFinal ? new NonRetryableError(error.message, { cause: error }) : error;
+  return isFinal ? withResponse(new NonRetryableError(error.message, { cause: error })) : error;
+}
+
+/** Returns the start of a body as one line, without the control characters of a terminal. */
+function quoteOf(text: string): string {
+  const line = text
+    .slice(0, 10 * QUOTED_LENGTH)
+    .replaceAll(/[\s\p{Cc}]+/gu, ' ')
+    .trim();
+  if (line === '') return '';
+  return `: ${line.slice(0, QUOTED_LENGTH).toWellFormed()}${line.length > QUOTED_LENGTH ? '…' : ''}`;
 }
 
 function connectionError(what: string, method: string, error: unknown): KvorumError {
   const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  const code = typeof cause === 'object' && cause !== null && 'code' in cause ? cause.code : undefined;
+  const { code, syscall } = Object(cause) as Readonly<Record<string, unknown>>;
   const reason = cause instanceof Error && cause.message !== '' ? cause.message : String(code ?? cause);
-  const outcome = method === 'GET' || NOT_SENT.has(code) ? 'none' : 'unknown';
+  // Node.js throws an AggregateError if it has tried several addresses of the host.
+  const isConnecting = syscall === 'connect' || cause instanceof AggregateError;
+  const isUnsent = NOT_SENT.has(code) || (isConnecting && UNREACHABLE.has(code));
+  const outcome = method === 'GET' || isUnsent ? 'none' : 'unknown';
   return new KvorumError('ERR_UNAVAILABLE', `${what} failed: ${reason}`, { cause: error, outcome });
-}
-
-async function readText(response: Response, limit: number, what: string): Promise<string> {
-  const reader = response.body?.getReader();
-  if (reader === undefined) return '';
-  const decoder = new TextDecoder();
-  let text = '';
-  let length = 0;
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return text + decoder.decode();
-    length += value.byteLength;
-    if (length > limit) {
-      await reader.cancel();
-      throw new KvorumError('ERR_TOO_LARGE', `the answer to ${what} is longer than maxResponseBytes (${limit})`, {
-        outcome: 'unknown',
-        details: { limit },
-      });
-    }
-    text += decoder.decode(value, { stream: true });
-  }
 }

@@ -223,7 +223,7 @@ export class Setting<Value, Input = Value> {
 }
 
 function problemOf(error: unknown): string {
-  return messageOf(error).slice(0, MAX_PROBLEM_LENGTH);
+  return messageOf(error).slice(0, MAX_PROBLEM_LENGTH).toWellFormed();
 }
 
 function jsonOf(name: string, value: unknown): string {

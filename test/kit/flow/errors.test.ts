@@ -4,8 +4,10 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import type { ErrorCode } from '../../../src/errors.ts';
 import type { Flows } from '../../../src/kit/flow/flows.ts';
-import { restoredError, storedError } from '../../../src/kit/flow/stored-error.ts';
-import { NonRetryableError } from '../../../src/kit/index.ts';
+import { readRun } from '../../../src/kit/flow/record/read-run.ts';
+import { restoredError, storedError, storedMessage } from '../../../src/kit/flow/stored-error.ts';
+import { CancelledError, NonRetryableError } from '../../../src/kit/index.ts';
+import * as fc from '../../support/property.ts';
 import { FlowWorld } from './flow-world.ts';
 
 /** Fields of an error that a program can read, with its causes. */
@@ -55,8 +57,21 @@ describe('a flow', () => {
     expect(caught).toHaveLength(3);
     for (const error of caught) {
       expect(error).toMatchObject({ cause: { code: 'ERR_HTTP_RESPONSE', details: { status: 402 } } });
+      expect(error).toMatchObject({ details: { status: 402, body: { reason: 'no money' } } });
       expect(visible(error)).toEqual(visible(caught[0]));
     }
+  });
+
+  test('that cannot connect names the innermost cause in its reason', async () => {
+    const refused = Object.assign(new AggregateError([new Error('connect ECONNREFUSED ::1:80')]), { code: 'E' });
+    const call = (): Promise<never> => Promise.reject(new TypeError('fetch failed', { cause: refused }));
+    await world.owner((flows) => void flows.declare('pay', (run) => run.step('call', call, { retryFor: '1h' })));
+    await world.cluster.run(world.caller.flows.startRun('pay', world.id, undefined));
+    await world.cluster.advance('30s');
+    const run = await world.cluster.run(
+      readRun(world.cluster.client(), { service: 'orders', flow: 'pay', id: world.id }),
+    );
+    expect(run?.reason).toMatch(/: fetch failed: connect ECONNREFUSED ::1:80$/u);
   });
 });
 
@@ -95,4 +110,61 @@ test('errors in the journals of other versions are readable', () => {
   const message = 'the answer to POST http://bank/charges has status 402';
   const refused = restoredError({ name: 'NonRetryableError', message, type: 'nonRetryable' });
   expect(refused.cause).toMatchObject({ code: 'ERR_HTTP_RESPONSE', details: { status: 402 } });
+});
+
+test('a thrown object keeps its fields, and its message shows them', () => {
+  const declined = { statusCode: 400, error: { code: 'CARD_EXPIRED' }, cause: ['expired'] };
+  expect(restoredError(storedError(declined))).toMatchObject({ ...declined, message: JSON.stringify(declined) });
+  const named = { name: 'Decline', message: 'no money', code: 51 };
+  expect(restoredError(storedError(named))).toMatchObject(named);
+  expect(restoredError(storedError(new Response(null, { status: 402 })))).toMatchObject({ status: 402 });
+  expect([['a'], 'a', null].map(storedMessage)).toEqual(['["a"]', 'a', 'null']);
+});
+
+test('an error of a subclass keeps the name of its class, unless it has set a name', () => {
+  class OutOfStock extends NonRetryableError {}
+  class Late extends RangeError {}
+  class Named extends Error {
+    override name = 'Other';
+  }
+  class Withdrawn extends CancelledError {}
+  const errors = [new OutOfStock(''), new Late(''), new Named(''), new Withdrawn(''), new TypeError('')];
+  const restored = errors.map((error) => restoredError(storedError(restoredError(storedError(error)))));
+  expect(restored.map(({ name }) => name)).toEqual(['OutOfStock', 'Late', 'Other', 'CancelledError', 'TypeError']);
+  expect(NonRetryableError.is(restored[0])).toBe(true);
+});
+
+test('a stored error has only well-formed texts without NUL, wherever it is cut', async () => {
+  const text = fc.string({ unit: fc.constantFrom('😀', '\uD83D', '\uDE00', '\0', '\\', 'u0000', 'a') });
+  const long = fc.tuple(text, fc.nat(2100)).map(([start, count]) => start + '😀'.repeat(count));
+  const property = fc.property(long, long, text, (message, inner, field) => {
+    const error = Object.assign(new Error(message, { cause: new Error(inner) }), { [`a${field}`]: [field] });
+    const texts = [storedMessage(error)];
+    JSON.stringify(storedError(error), (name, part: unknown) => {
+      texts.push(name, typeof part === 'string' ? part : '');
+      return part;
+    });
+    expect(texts.filter((each) => !each.isWellFormed() || each.includes('\0'))).toEqual([]);
+  });
+  await fc.assert(property);
+  expect(storedError(new Error(String.raw`C:\u0000`)).message).toBe(String.raw`C:\u0000`);
+});
+
+test('the innermost of many causes is stored', () => {
+  let error = new Error('ECONNREFUSED');
+  for (let i = 0; i < 10; i++) error = new Error(`layer ${i}`, { cause: error });
+  expect(storedMessage(error)).toBe('layer 9: ECONNREFUSED');
+});
+
+test('the headers in the error of an SDK are stored without credentials', () => {
+  const headers = { Authorization: 'Bearer hidden', 'set-cookie': 'hidden', 'X-Api-Key': 'hidden', 'request-id': '7' };
+  const error = storedError({ status: 401, request: { headers }, headers: new Headers(headers) });
+  expect(JSON.stringify(error)).not.toContain('hidden');
+  expect(error.fields).toMatchObject({ headers: { 'request-id': '7' }, request: { headers: { 'request-id': '7' } } });
+});
+
+test('long headers of a response do not displace its body', () => {
+  const details = { status: 402, headers: { link: 'x'.repeat(2000) }, body: { text: 'x'.repeat(3000) } };
+  const { fields } = storedError(new KvorumError('ERR_HTTP_RESPONSE', 'declined', { details }));
+  expect(fields?.['details']).toEqual({ status: 402, body: details.body });
 });

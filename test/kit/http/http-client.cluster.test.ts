@@ -1,6 +1,7 @@
 import { createServer } from 'node:http';
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { inspect } from 'node:util';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { NonRetryableError, runInContext } from '../../../src/kit/index.ts';
@@ -89,6 +90,49 @@ test('an answer has status, headers and a body that is JSON, text or null', asyn
   expect(await run(client.get('/json'))).toMatchObject({ status: 201, body: { a: 'ä' } });
   expect(await run(client.get(`${url}/v1/text`))).toMatchObject({ body: 'text', headers: { 'x-page': '2' } });
   expect(await run(client.get('/none'))).toMatchObject({ status: 204, body: null });
+});
+
+test.each([
+  ['application/pdf', [0x25, 0x50], new Uint8Array([0x25, 0x50])],
+  ['application/vnd.openxmlformats-officedocument.spreadsheetml.sheet', [0x50], new Uint8Array([0x50])],
+  ['application/soap+xml', [0xc3, 0xa4], 'ä'],
+  ['text/csv; charset=iso-8859-1', [0xe4], 'ä'],
+  ['text/csv; charset=iso-8859-1', [0xc3, 0xa4], 'ä'],
+  ['text/plain; charset="utf-16le"', [0x61, 0], 'a'],
+  ['text/csv', [0xe4], new Uint8Array([0xe4])],
+  ['application/json; charset=latin1', [0x22, 0xe4, 0x22], 'ä'],
+])('a response of the type %s with the bytes %j arrives whole', async (type, bytes, body) => {
+  const url = await serve((response) => response.writeHead(200, { 'content-type': type }).end(Buffer.from(bytes)));
+  expect((await run(orders.httpClient('bank', { url }).get('/'))).body).toStrictEqual(body);
+});
+
+test.each([402, 503])('the error for status %i has the response without credentials, and quotes it', async (status) => {
+  const body = { error: 'card declined', text: 'x'.repeat(500) };
+  const url = await serve((response) => {
+    response.setHeader('set-cookie', 'id=hidden').setHeader('x-auth-token', 'hidden').setHeader('request-id', '7');
+    json(response.setHeader('www-authenticate', 'Bearer'), body, status);
+  });
+  const error = await run(
+    orders
+      .httpClient('bank', { url })
+      .post('/charges')
+      .then(null, (reason: unknown) => reason),
+  );
+  const headers = { 'request-id': '7', 'www-authenticate': 'Bearer' };
+  expect(error).toMatchObject({ details: { status, headers, body } });
+  expect((error as Error).message).toMatch(/\/charges has status \d+: \{"error":"card declined","text":"x{167}…$/u);
+  expect(inspect(error, { depth: null, showHidden: true })).not.toContain('hidden');
+});
+
+test.each([
+  [{ code: 'EHOSTUNREACH', syscall: 'connect' }, 'none'],
+  [{ code: 'EHOSTUNREACH', syscall: 'read' }, 'unknown'],
+  [{ code: 'ENETUNREACH', syscall: 'write' }, 'unknown'],
+])('a write that fails with %j has the outcome %s', async (fields, outcome) => {
+  const cause = Object.assign(new Error(fields.code), fields);
+  const fetch = (): Promise<never> => Promise.reject(new TypeError('fetch failed', { cause }));
+  const client = orders.httpClient('bank', { url: 'http://127.0.0.1', fetch });
+  await expect(run(client.post('/'))).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', outcome });
 });
 
 test('a GET and a request with an idempotency key are repeated, others are not', async () => {

@@ -1,4 +1,5 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
+import { withInnermostCause } from '../../calls/error-text.ts';
 import { isUnresolved, type JournalEntry } from '../journal-entry.ts';
 import type { FinishedRun, RecordedStep, RunRecord } from '../records.ts';
 import { haltOf } from '../stop/stored-stop.ts';
@@ -139,7 +140,7 @@ export function reasonOf({ record, entries, losses }: OpenRun): string | null {
   return (
     hangingStep(entries) ??
     failingStep(entries) ??
-    (failure === undefined ? null : failure.message + awaitedStep(entries))
+    (failure === undefined ? null : withInnermostCause(failure) + awaitedStep(entries))
   );
 }
 

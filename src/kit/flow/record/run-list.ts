@@ -3,6 +3,7 @@ import { messageOf } from '../../../errors.ts';
 import type { FinishedRun } from '../records.ts';
 import type { RunStop } from '../stop/run-stop.ts';
 import { haltOf } from '../stop/stored-stop.ts';
+import { withInnermostCause } from '../../calls/error-text.ts';
 import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-run.ts';
 import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
 import { openRunOf } from './read-run.ts';
@@ -210,7 +211,7 @@ function endedInfo(name: RunName, record: string): RunInfo {
       lastStep: last?.name ?? null,
       startedAt,
       endedAt,
-      reason: error?.message ?? null,
+      reason: error === null ? null : withInnermostCause(error),
     };
   } catch (error) {
     return unreadable(name, 'failed', error);

@@ -1,7 +1,9 @@
 /** Attempts of parked events: their number, and the time of the next one. */
 import { Backoff } from '../../../base/backoff.ts';
 import type { Shard } from '../../../client/index.ts';
-import { KvorumError, messageOf } from '../../../errors.ts';
+import { KvorumError } from '../../../errors.ts';
+import { storedError } from '../../calls/error-json.ts';
+import { withInnermostCause } from '../../calls/error-text.ts';
 import { MAX_RETRY_AFTER_MS } from '../../http/http-exchange.ts';
 import { NonRetryableError } from '../../calls/non-retryable-error.ts';
 import { isRefusal } from '../../calls/refusals.ts';
@@ -145,8 +147,7 @@ export function isInterruption(
 }
 
 export function storedMessage(error: unknown): string {
-  const text = messageOf(error);
-  return storable(text.slice(0, MAX_ERROR_LENGTH));
+  return withInnermostCause(storedError(error)).slice(0, MAX_ERROR_LENGTH).toWellFormed();
 }
 
 /** PostgreSQL refuses texts with the character NUL. */

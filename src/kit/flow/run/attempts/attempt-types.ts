@@ -65,7 +65,7 @@ export interface FailedAttempt {
 /** Failed attempts, as the journal stores them. */
 export interface StepFailure {
   readonly attempts: number;
-  /** The last one, without its fields. */
+  /** The last error, without its fields. Its message names the innermost cause. */
   readonly error: StoredError;
   readonly progress: RetryProgress;
 }

@@ -7,7 +7,7 @@
  */
 import type { StoredBackOff } from '../../journal-entry.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
-import { storedError } from '../../stored-error.ts';
+import { storedError, storedMessage } from '../../stored-error.ts';
 import type { FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
 import type { AttemptOptions, FailedAttempt } from './attempt-types.ts';
 import type { ObservedStep } from './failing-steps.ts';
@@ -124,12 +124,11 @@ export class StepFailures {
   #store(pause?: StoredBackOff): void {
     const { limits, storeFailure } = this.#options;
     const { attempts, error } = this.#last!;
-    const { name, message } = storedError(error);
     const progress = {
       ...(limits?.retryForMs !== undefined && { triedMs: Math.floor(this.triedMs + (pause?.ms ?? 0)) }),
       ...(pause && { backOff: pause }),
     };
-    storeFailure?.({ attempts, error: { name, message }, progress });
+    storeFailure?.({ attempts, error: { name: storedError(error).name, message: storedMessage(error) }, progress });
   }
 }
 

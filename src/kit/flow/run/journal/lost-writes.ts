@@ -150,7 +150,7 @@ export class LostWrites implements LossFacts {
     if (outcome !== null && !run.hasLeft) {
       const { hangsSince: _, ...entry } = journal.step(name)!;
       journal.set(name, entry);
-      const kept = { ...repeatedWrite(fields, outcome), problem: problem?.slice(0, MAX_PROBLEM) ?? '' };
+      const kept = { ...repeatedWrite(fields, outcome), problem: problem?.slice(0, MAX_PROBLEM).toWellFormed() ?? '' };
       journal.setWrite({ ...(problem === null ? outcome.write! : kept), step: name });
     }
     this.#isRetried &&= problem === null;
