@@ -1,15 +1,14 @@
 /**
  * BackupGuard keeps members without data from forming a cluster while their repository has backups.
  * They have most likely lost their disks, and an empty cluster would let a paid order be created
- * again. The guard never restores: only an operator knows that the old cluster is gone.
+ * again. The guard never restores: only an operator knows that the old cluster is gone. While the
+ * backups cannot be listed, there may be some, so the members keep waiting.
  */
 import { messageOf } from '../../errors.ts';
 import type { Environment } from '../platform/env.ts';
 import { listBackups } from './repository/catalog.ts';
 import type { Repository } from './repository/repository.ts';
 
-/** Time after which a repository without an answer no longer delays a new cluster. */
-const ANSWER_MS = 30_000;
 const LIST_EVERY_MS = 5000;
 
 export interface BackupGuardOptions {
@@ -20,27 +19,17 @@ export interface BackupGuardOptions {
   readonly changed: () => void;
   /** Returns the reason for a place that has backups. Default: advice to restore a member. */
   readonly advice?: (place: string) => string;
-  /** True: a repository without an answer forbids a new cluster too. Default false. */
-  readonly needsList?: boolean;
 }
 
 export class BackupGuard {
   readonly #options: BackupGuardOptions;
   readonly #abort = new AbortController();
-  readonly #cancelTimeout: () => void;
   #cancelList: (() => void) | null = null;
   #reason: string | null = 'waiting for the list of backups, to see that there is no cluster to restore';
   #place: string | null = null;
-  #failure = 'no answer';
 
   constructor(options: BackupGuardOptions) {
     this.#options = options;
-    this.#cancelTimeout = options.env.after(ANSWER_MS, () => {
-      if (options.needsList === true) return;
-      options.warn(`the backups cannot be listed, so a new cluster may form although there are some: ${this.#failure}`);
-      this.#reason = null;
-      options.changed();
-    });
     void this.#list();
   }
 
@@ -56,28 +45,33 @@ export class BackupGuard {
 
   stop(): void {
     this.#abort.abort();
-    this.#cancelTimeout();
     this.#cancelList?.();
   }
 
   async #list(): Promise<void> {
     const { advice = waitForRestore, changed, env, open, warn } = this.#options;
     const { signal } = this.#abort;
+    let reason: string | null;
     try {
       const repository = await open(signal);
       this.#place = (await listBackups(repository)).length === 0 ? null : repository.addressOf('');
-      const reason = this.#place === null ? null : advice(this.#place);
-      this.#cancelTimeout();
-      if (reason !== null && reason !== this.#reason && !signal.aborted) warn(reason);
-      this.#reason = reason;
+      reason = this.#place === null ? null : advice(this.#place);
     } catch (error) {
-      this.#failure = messageOf(error);
-      if (this.#options.needsList === true) this.#reason = `the backups cannot be listed: ${this.#failure}`;
+      reason = this.#place === null ? cannotList(error) : this.#reason;
     }
     if (signal.aborted) return;
+    if (reason !== null && reason !== this.#reason) warn(reason);
+    this.#reason = reason;
     this.#cancelList = env.after(LIST_EVERY_MS, () => void this.#list());
     changed();
   }
+}
+
+function cannotList(error: unknown): string {
+  return (
+    `the backups cannot be listed, so no new cluster forms: ${messageOf(error)}. Fix the backup location or its ` +
+    'credentials. If this cluster needs no backups, start with --backup-to off'
+  );
 }
 
 function waitForRestore(place: string): string {

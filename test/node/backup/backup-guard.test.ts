@@ -45,14 +45,19 @@ test('backups hold a new cluster back through an outage of their place, until th
   expect(guard.reason).toBeNull();
 });
 
-test.each([
-  ['no route', () => Promise.reject(new Error('no route'))],
-  ['no answer', () => new Promise<never>(() => undefined)],
-])('after 30 s of %s, a cluster may form with a warning', async (cause, list) => {
-  const { guard, time, warnings } = guardOf(list);
-  await time.pass(29_000);
-  expect(guard.reason).not.toBeNull();
-  await time.pass(2000);
+test('no cluster forms while the backups cannot be listed, and the node says why once', async () => {
+  let list = (): Promise<string[]> => Promise.reject(new Error('no route'));
+  const { guard, time, warnings } = guardOf(() => list());
+  await time.pass(3_600_000);
+  expect(guard.reason).toMatch(/cannot be listed.*no route.*--backup-to off/u);
+  expect(warnings).toEqual([guard.reason]);
+  list = () => Promise.resolve([]);
+  await time.pass(5000);
   expect(guard.reason).toBeNull();
-  expect(warnings).toEqual([expect.stringContaining(cause)]);
+});
+
+test('no cluster forms while the backup location does not respond', async () => {
+  const { guard, time } = guardOf(() => new Promise<never>(() => undefined));
+  await time.pass(3_600_000);
+  expect(guard.reason).toContain('waiting for the list of backups');
 });

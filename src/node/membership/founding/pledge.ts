@@ -110,8 +110,6 @@ export class Pledge {
       warn: (message) => logger.warn({ node: name }, message),
       changed: () => undefined,
       advice: foundFromBackup,
-      // An operator is at hand, and sees the reason.
-      needsList: true,
     }));
   }
 }
