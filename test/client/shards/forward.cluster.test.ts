@@ -82,7 +82,7 @@ test('request and answer pass unchanged, except for the headers of their connect
   );
   request.write('chun');
   const head = await headOf(request.end('ked'));
-  expect(got).toMatchObject(['//a/../%2F?b=c', 'chunked', { ...sent, 'x-forwarded-for': 'first' }, false]);
+  expect(got).toMatchObject(['//a/../%2F?b=c', 'chunked', { ...sent, 'x-forwarded-for': 'first, 127.0.0.1' }, false]);
   expect([head.statusCode, head.headers['set-cookie'], head.headers['x-own']]).toEqual([
     201,
     ['a=1', 'b=2'],
@@ -353,13 +353,11 @@ test('the marker of a hop counts only for its own space, and no handler sees it'
   expect(await answerOf(other.open({ 'kvorum-forwarded': `space=${space.name}` }).end())).toMatch(/^409 /u);
 });
 
-test('only a private peer that has sent X-Forwarded-For is not added to it', () => {
+test('X-Forwarded-For ends with the peer, whatever that peer has sent', () => {
   const forwardedFor = (remoteAddress: string, ...rawHeaders: string[]): unknown =>
     headersForOwner({ rawHeaders, headers: {}, socket: { remoteAddress } } as never, 0, 'a')['x-forwarded-for'];
-  for (const peer of ['10.0.0.1', '::ffff:172.31.0.1', '192.168.1.1', '100.64.0.1', '::1', 'fd00::1']) {
-    expect([forwardedFor(peer, 'X-Forwarded-For', 'first'), forwardedFor(peer)]).toEqual([['first'], peer]);
-  }
-  for (const peer of ['203.0.113.7', '::ffff:172.32.0.1', '100.128.0.1', '101.0.0.1', '2001:db8::1', 'fd::1']) {
+  for (const peer of ['10.0.0.1', '::ffff:172.31.0.1', '::1', 'fd00::1', '203.0.113.7', '2001:db8::1']) {
+    expect(forwardedFor(peer)).toBe(peer);
     expect(forwardedFor(peer, 'X-Forwarded-For', 'first')).toBe(`first, ${peer}`);
   }
 });

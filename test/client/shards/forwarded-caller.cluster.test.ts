@@ -117,9 +117,9 @@ test.for([
   { has: 'no instance', secrets: [undefined, undefined] },
   { has: 'only the owner', secrets: [SECRET, undefined] },
   { has: 'only the first instance', secrets: [undefined, SECRET] },
-])('if $has has forwardSecret, the owner finds the caller behind one trusted hop', async ({ secrets }) => {
+])('if $has has forwardSecret, a caller cannot choose the address behind one trusted hop', async ({ secrets }) => {
   const { other } = await start(hops(1), secrets);
-  expect((await other.ask('10.0.0.2', { 'x-forwarded-for': '192.0.2.1' })).caller.ip).toBe('192.0.2.1');
+  expect((await other.ask('10.0.0.2', { 'x-forwarded-for': '192.0.2.1' })).caller.ip).toBe('10.0.0.2');
   expect((await other.ask('203.0.113.7')).caller.ip).toBe('203.0.113.7');
 });
 

@@ -9,10 +9,6 @@ const FORWARDED_HEADER = 'kvorum-forwarded';
 /** Marker that counts for every space. Instances of 0.7.0 send no other. */
 const ANY_SPACE = '1';
 
-/** Loopback, link-local and private addresses (RFC 1918, 4193 and 6598). */
-const PRIVATE =
-  /^(?:(?:::ffff:)?(?:10|127|169\.254|172\.(?:1[6-9]|2\d|3[01])|192\.168|100\.(?:6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.|::1$|f[cd][\da-f]{2}:|fe[89ab][\da-f]:)/iu;
-
 /** Headers that concern one connection. This instance has answered `Expect`, and drops trailers. */
 const HOP_BY_HOP: ReadonlySet<string> = new Set([
   'connection',
@@ -86,10 +82,8 @@ export function headersForOwner(
   if (bodyBytes > 0) headers.set('content-length', String(bodyBytes));
   if (!headers.has('x-forwarded-proto'))
     headers.set('x-forwarded-proto', Reflect.get(request.socket, 'encrypted') === true ? 'https' : 'http');
-  const peer = request.socket.remoteAddress;
-  // An owner that trusts one proxy would take a further address, the proxy's own, for the caller.
-  const isProxied = headers.has('x-forwarded-for') && (peer === undefined || PRIVATE.test(peer));
-  if (!isProxied) append('x-forwarded-for', peer ?? 'unknown');
+  // Any caller can send this header, so its last entry must be an address that this instance saw.
+  append('x-forwarded-for', request.socket.remoteAddress ?? 'unknown');
   append('via', `${request.httpVersion} kvorum`);
   return Object.fromEntries(headers.set(FORWARDED_HEADER, space === null ? ANY_SPACE : markerOf(space)));
 }
