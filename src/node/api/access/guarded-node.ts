@@ -244,7 +244,13 @@ function timeLimitOf(args: readonly unknown[]): CallOptions {
 function checked(result: unknown, permission: Permission): unknown {
   if (result instanceof Promise) {
     return result.then((value: unknown) => {
-      permission.checkResult();
+      try {
+        permission.checkResult();
+      } catch (error) {
+        // The caller never gets a refused snapshot, disk check or stream, so it cannot close it.
+        (value as { close?: () => void } | null | undefined)?.close?.();
+        throw error;
+      }
       return checked(value, permission);
     });
   }
