@@ -196,8 +196,19 @@ export interface EmbeddedNode extends KvorumNode {
  * all resources are released.
  */
 export async function startNode({ isolate = false, ...options }: NodeOptions = {}): Promise<EmbeddedNode> {
+  refusePermissionModel();
   if (typeof isolate !== 'boolean') throw new KvorumError('ERR_CONFIG', 'isolate must be true or false');
   return checkedNode(withClients(isolate ? await startIsolated(options) : await startHere(options)));
+}
+
+/** Node.js disables `fsync` under `--permission`, and a node acknowledges nothing without it. */
+function refusePermissionModel(): void {
+  if ((process.permission as typeof process.permission | undefined) === undefined) return;
+  throw new KvorumError(
+    'ERR_CONFIG',
+    'a node cannot run under --permission, because Node.js disables fsync there: start this process without that ' +
+      'flag, or connect it as a client to a node in another process',
+  );
 }
 
 async function startHere(options: Options): Promise<KvorumNode> {

@@ -163,7 +163,7 @@ export class DiskLogFiles implements LogFiles {
     try {
       this.#thread ??= new WriteThread();
     } catch {
-      // The process may not start threads (`--permission`). Writes stay slow, and are not lost.
+      // The process cannot start another thread. Writes stay slow, and are not lost.
     }
   }
 
