@@ -81,30 +81,26 @@ test.for(['Prefer: wait=5, Chunked', 'Prefer: chunked\r\nUser-Agent: python-requ
   },
 );
 
-test("Python's requests gets the usual stream without the header, and causes one warning", async () => {
-  const warnings: string[] = [];
-  const quiet = (): void => {};
-  const warn = (_fields: unknown, message: string): void => void warnings.push(message);
-  const { port } = await serve({ logger: { debug: quiet, info: quiet, warn, error: quiet } });
-  for (let i = 0; i < 2; i++) {
-    const { received } = await open(port, 'GET /v1/watch HTTP/1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3');
-    expect(received).toContain('Content-Type: text/event-stream\r\n');
-    expect(received).not.toMatch(/transfer-encoding/iu);
-  }
-  expect(warnings).toEqual([expect.stringContaining('Prefer: chunked')]);
+test.for(['', 'wait=5'])("Python's requests is refused with Prefer %j, and its watch is closed", async (prefer) => {
+  const { node, send } = await serve();
+  const { status, json } = await send('/v1/watch', { headers: { 'user-agent': 'python-requests/2.32.3', prefer } });
+  expect([status, json['detail']]).toEqual([400, expect.stringMatching(/Prefer: chunked.*Prefer: unchunked/u)]);
+  expect(node.watches.map(({ closed }) => closed)).toEqual([true]);
 });
 
-test.for(['1.1\r\nHost: a', '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0', '1.0\r\nTE: chunked\r\nPrefer: chunked'])(
-  'any other stream has no chunks, and ends with its connection (%j)',
-  async (rest) => {
-    const { server, port } = await serve();
-    const wire = await open(port, `GET /v1/watch HTTP/${rest}`);
-    await server.close();
-    await wire.until(({ closed }) => closed);
-    expect(wire.received).not.toMatch(/transfer-encoding/iu);
-    expect(bodyOf(wire)).toMatch(/^event: progress\n.*\n.*\n\nevent: error\n.*\n\n$/u);
-  },
-);
+test.for([
+  '1.1\r\nHost: a',
+  '1.1\r\nHost: a\r\nUser-Agent: curl/8.5.0',
+  '1.0\r\nTE: chunked\r\nPrefer: chunked',
+  '1.1\r\nHost: a\r\nUser-Agent: python-requests/2.32.3\r\nPrefer: unchunked',
+])('any other stream has no chunks, and ends with its connection (%j)', async (rest) => {
+  const { server, port } = await serve();
+  const wire = await open(port, `GET /v1/watch HTTP/${rest}`);
+  await server.close();
+  await wire.until(({ closed }) => closed);
+  expect(wire.received).not.toMatch(/transfer-encoding/iu);
+  expect(bodyOf(wire)).toMatch(/^event: progress\n.*\n.*\n\nevent: error\n.*\n\n$/u);
+});
 
 test('the data of an event has no character at which Python ends a line', async () => {
   const { node, listen } = await serve();

@@ -8,6 +8,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
 import type { Sink } from '../../base/outflow.ts';
+import { invalid } from '../../errors.ts';
 
 /** Largest event that is framed here. The copy of a larger one would cost more than it saves. */
 const MAX_FRAMED_BYTES = 64 * 1024;
@@ -19,6 +20,19 @@ const chunks = new WeakMap<Uint8Array, Buffer>();
 /** Chunks are opt-in, because some clients would not notice that the stream breaks (ADR 0091). */
 export function isChunked({ httpVersion, headers }: IncomingMessage): boolean {
   return httpVersion === '1.1' && /(?:^|,)\s*chunked\s*(?:,|$)/iu.test(String(headers['prefer']));
+}
+
+/**
+ * Throws ERR_INVALID_ARGUMENT if Python's `requests` has not chosen the form of its stream. Without
+ * chunks, its usual loop silently holds events back, but its other readers cannot handle chunks.
+ */
+export function checkStreamForm({ headers }: IncomingMessage): void {
+  if (headers['user-agent']?.includes('python-requests/') !== true) return;
+  if (/(?:^|,)\s*(?:un)?chunked\s*(?:,|$)/iu.test(String(headers['prefer']))) return;
+  throw invalid(
+    "Python's requests would hold back the events of this stream: send the header Prefer: chunked. " +
+      'If your program reads byte by byte, or with sseclient, send Prefer: unchunked',
+  );
 }
 
 export class ChunkedSink implements Sink {

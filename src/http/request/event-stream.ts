@@ -88,7 +88,6 @@ export class EventStreams {
   #turn = 0;
   #timer: NodeJS.Timeout | null = null;
   #scheduled = false;
-  #hasWarned = false;
   size = 0;
 
   constructor(limits: StreamLimits) {
@@ -109,17 +108,6 @@ export class EventStreams {
     if (this.size > 0 || this.#timer === null) return;
     clearInterval(this.#timer);
     this.#timer = null;
-  }
-
-  /** Warns once of a client that, by default, holds back the events of a stream without chunks. */
-  warnOfBuffering(request: IncomingMessage): void {
-    if (this.#hasWarned || isChunked(request)) return;
-    if (request.headers['user-agent']?.includes('python-requests/') !== true) return;
-    this.#hasWarned = true;
-    this.limits.logger?.warn(
-      {},
-      "Python's requests may hold back the events of a stream: send the header Prefer: chunked",
-    );
   }
 
   /** Adds a stream to the queue. */
@@ -179,7 +167,6 @@ export class EventStream {
     this.#source = source;
     this.#request = request;
     this.#sink = isChunked(response.req) ? new ChunkedSink(response) : response;
-    streams.warnOfBuffering(response.req);
     this.#outflow = new Outflow(streams.limits.budget, this.#sink, () => this.#drained());
     response.req.socket.setMaxListeners(0).once('close', () => this.#outflow.close());
     response.on('close', () => this.#close());

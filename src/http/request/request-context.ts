@@ -18,7 +18,7 @@ import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { BodyParser } from './body.ts';
 import type { BodyReader } from '../connection.ts';
 import { sendParts, sendPieces, type Download } from './download.ts';
-import { isChunked } from './chunked-sink.ts';
+import { checkStreamForm, isChunked } from './chunked-sink.ts';
 import { errorEvent, EventStream, eventStreamType, type EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath, type KeyEncoding } from './key-path.ts';
 import { STATUS_HUNG_UP } from '../metrics.ts';
@@ -502,6 +502,7 @@ export class RequestContext implements BodyReader, Applicant {
     }
     this.#source = source;
     try {
+      checkStreamForm(this.request);
       if (this.#pass.load.becomeStream()) this.#startStream(source);
       else this.#await(() => this.#startStream(source));
     } catch (error) {
