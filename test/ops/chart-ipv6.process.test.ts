@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
+import { Authority } from '../support/authority.ts';
 import { cleanEnvironment, ENTRY } from '../support/cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
@@ -20,14 +21,28 @@ const PROBE = `mount -t tmpfs tmpfs /run; ip netns add pod; ip link add pods typ
   ip link add pod type veth peer name eth0 netns pod; ip address add fd00::1/64 dev pods`;
 const { status: probed } = spawnSync('unshare', [...NAMESPACES, 'sh', '-ec', PROBE]);
 const obstacle = probed === 0 ? null : '`unshare` and `ip` cannot connect network namespaces over IPv6';
-const NEEDS = needs('linux', HELM, program('ip'), program('nsenter'), { name: 'kernel', obstacle });
+const NEEDS = needs('linux', HELM, program('ip'), program('nsenter'), program('openssl'), { name: 'kernel', obstacle });
 
 test('three members of the chart serve on a network that has only IPv6', NEEDS, () => {
   const directory = testDirectory();
   const write = (file: string, text: string): void => writeFileSync(path.join(directory, file), text, { mode: 0o600 });
   write('secret', 'the secret of the test');
   write('http-token', 'a-token-of-the-test');
-  const rendered = variablesOf(render({ existingSecret: 'own', ...valuesOf('IPv6') }));
+  const authority = new Authority(directory);
+  const { certificate, key } = authority.issue(
+    'kvorum',
+    '/CN=kvorum',
+    'DNS:kvorum-client.shop.svc,DNS:*.kvorum.shop.svc',
+  );
+  for (const [file, text] of Object.entries({
+    'tls.crt': certificate,
+    'tls.key': key,
+    'ca.crt': authority.certificate,
+  }))
+    write(file, text);
+  const rendered = variablesOf(
+    render({ existingSecret: 'own', tls: { existingSecret: 'certificate' }, ...valuesOf('IPv6') }),
+  );
   const pods = ['kvorum-0', 'kvorum-1', 'kvorum-2'];
   for (const pod of pods) {
     const variables = Object.entries({ ...rendered, KVORUM_NAME: pod, NAMESPACE: 'shop' })
@@ -36,7 +51,7 @@ test('three members of the chart serve on a network that has only IPv6', NEEDS, 
       .replaceAll('$(KVORUM_NAME)', pod)
       .replaceAll('$(NAMESPACE)', 'shop')
       .replaceAll('=/data/', `=${directory}/${pod}/`)
-      .replaceAll('=/secrets/', `=${directory}/`);
+      .replaceAll(/=\/(?:secrets|tls)\//gu, `=${directory}/`);
     write(`${pod}.env`, variables);
   }
 

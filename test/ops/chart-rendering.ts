@@ -11,14 +11,14 @@ import { TOOLS } from './compose-services.ts';
 import { resourcesOf, type Resource } from './kubernetes-types.ts';
 
 export const CHART = path.join(ROOT, 'ops/helm/kvorum');
-const PROGRAM = findProgram('helm', TOOLS);
-export const HELM: Probed = { name: 'program', obstacle: PROGRAM === null ? 'helm is not installed' : null };
+export const HELM_PROGRAM = findProgram('helm', TOOLS);
+export const HELM: Probed = { name: 'program', obstacle: HELM_PROGRAM === null ? 'helm is not installed' : null };
 
 /** `values`: an object, or the text of a file. An empty home folder has no kubeconfig. */
 export function helm(args: readonly string[], values: object | string, chart = CHART): SpawnSyncReturns<string> {
   const input = typeof values === 'string' ? values : JSON.stringify(values);
   const options = { input, encoding: 'utf8', env: { HOME: testDirectory() } } as const;
-  return spawnSync(PROGRAM!, [...args, chart, '--namespace=shop', '--values=-'], options);
+  return spawnSync(HELM_PROGRAM!, [...args, chart, '--namespace=shop', '--values=-'], options);
 }
 
 export function render(values: object | string, release = 'kvorum', chart = CHART): Resource[] {

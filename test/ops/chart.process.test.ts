@@ -13,9 +13,13 @@ import { check, MODELS, resourcesOf, type Resource } from './kubernetes-types.ts
 
 beforeEach(eachTestNeeds(HELM));
 
+/** The least that Helm renders without a cluster. */
+const PLAIN = { existingSecret: 'own', tls: { enabled: false } };
+
 /** The values of the manual, with all that is optional. */
 const FULL = {
   ...valuesOf('Installing'),
+  ...valuesOf('Your own certificate'),
   ...valuesOf('A private CA for S3'),
   existingSecret: 'own',
   replicas: 5,
@@ -39,7 +43,7 @@ const FULL = {
   podLabels: { 'sidecar.istio.io/inject': 'false' },
 };
 
-test.for([{ existingSecret: 'own' }, FULL])('helm lint accepts the chart (%#)', (values) => {
+test.for([PLAIN, FULL])('helm lint accepts the chart (%#)', (values) => {
   expect(helm(['lint', '--strict'], values)).toMatchObject({ status: 0, stderr: '' });
 });
 
@@ -52,6 +56,7 @@ test('Kubernetes knows all fields that the chart renders', needs(MODELS), () => 
 test('the plain manifest is the chart without the option voters', () => {
   const values = {
     existingSecret: 'kvorum',
+    tls: { enabled: false },
     updateStrategy: 'OnDelete',
     backup: { to: 'off', existingSecret: 'kvorum-options' },
   };
@@ -89,7 +94,10 @@ test('each variable is an option of a node, and has the text of its value', () =
     KVORUM_KEEP_REVISIONS: '1000000',
     KVORUM_METADATA: FULL.env.KVORUM_METADATA,
   });
-  expect(variablesOf(render('{ existingSecret: own, backup: { to: off } }'))).toHaveProperty('KVORUM_BACKUP_TO', 'off');
+  expect(variablesOf(render('{ existingSecret: own, tls: { enabled: false }, backup: { to: off } }'))).toHaveProperty(
+    'KVORUM_BACKUP_TO',
+    'off',
+  );
 });
 
 test('scaling restarts no pod, and a changed policy restarts all', () => {
@@ -117,14 +125,11 @@ test('the values for pods are added to the settings of the chart', () => {
 });
 
 test('with the values for OpenShift, a pod names no user and no group', () => {
-  expect(templateOf(render({ existingSecret: 'own', ...valuesOf('OpenShift') }))).toHaveProperty(
-    'spec.securityContext',
-    {
-      runAsNonRoot: true,
-      fsGroupChangePolicy: 'OnRootMismatch',
-      seccompProfile: { type: 'RuntimeDefault' },
-    },
-  );
+  expect(templateOf(render({ ...PLAIN, ...valuesOf('OpenShift') }))).toHaveProperty('spec.securityContext', {
+    runAsNonRoot: true,
+    fsGroupChangePolicy: 'OnRootMismatch',
+    seccompProfile: { type: 'RuntimeDefault' },
+  });
 });
 
 test('with --reuse-values, which keeps the values.yaml of 0.8.0, the chart renders the same objects', () => {
@@ -135,7 +140,7 @@ test('with --reuse-values, which keeps the values.yaml of 0.8.0, the chart rende
   const chart = testDirectory();
   cpSync(CHART, chart, { recursive: true });
   writeFileSync(path.join(chart, 'values.yaml'), JSON.stringify(reused));
-  for (const values of [{ existingSecret: 'own' }, { existingSecret: 'own', ...valuesOf('OpenShift') }]) {
+  for (const values of [PLAIN, { ...PLAIN, ...valuesOf('OpenShift') }]) {
     expect(render(values, 'kvorum', chart)).toEqual(render(values));
   }
 });
@@ -190,7 +195,9 @@ test.for([
   [{ replicas: 1 }, /replicas.*3, 5/u],
   [{ replicas: 4 }, /replicas.*3, 5/u],
   [{ replicaCount: 5 }, /replicaCount.* not allowed/u],
-  [{ tls: { enabled: true } }, /enabled.* not allowed/u],
+  [{ tls: {} }, /cannot generate a certificate without access to Kubernetes.*tls.enabled=false/u],
+  [{ tls: { enabled: 'false' } }, /tls.enabled/u],
+  [{ tls: { enabled: false, existingSecret: 'certificate' } }, /remove one of the two/u],
   [{ image: { repository: 'kvorum:0.8.0' } }, /image.repository/u],
   [{ storage: { size: 10 } }, /storage.size/u],
   [{ backup: { to: '/backups' } }, /backup.to/u],
@@ -203,7 +210,7 @@ test.for([
   [{ podSecurityContext: { enabled: false } }, /podSecurityContext.enabled/u],
   [{ service: { ipFamilies: ['ipv6'] } }, /service.ipFamilies/u],
 ] as const)('the values %j are refused', ([values, message]) => {
-  expect(helm(['template', 'kvorum'], { existingSecret: 'own', ...values })).toMatchObject({
+  expect(helm(['template', 'kvorum'], { ...PLAIN, ...values })).toMatchObject({
     status: 1,
     stdout: '',
     stderr: expect.stringMatching(message) as string,

@@ -33,16 +33,16 @@ for i in 0 1 2; do
   in_pod $i "${kvorum[@]}" start >&2 &
 done
 
-# The kubelet probes the address of a pod.
-"$node" --input-type=module --eval '
+# The kubelet probes the address of a pod, and does not verify its certificate.
+NODE_TLS_REJECT_UNAUTHORIZED=0 "$node" --no-warnings --input-type=module --eval '
   import { setTimeout as sleep } from "node:timers/promises";
-  const isReady = (i) => fetch(`http://[fd00::1${i}]:7101/readyz`).then(({ ok }) => ok, () => false);
+  const isReady = (i) => fetch(`https://[fd00::1${i}]:7143/readyz`).then(({ ok }) => ok, () => false);
   for (const i of [0, 1, 2]) while (!(await isReady(i))) await sleep(100);'
 
-export KVORUM_HTTP_TOKEN_FILE=http-token
-"${kvorum[@]}" put order paid --endpoints http://kvorum-client.shop.svc:7101 >&2
+export KVORUM_HTTP_TOKEN_FILE=http-token KVORUM_CA_FILE=ca.crt
+"${kvorum[@]}" put order paid --endpoints https://kvorum-client.shop.svc:7143 >&2
 for i in 0 1 2; do
-  echo "kvorum-$i has $("${kvorum[@]}" get order --endpoints http://kvorum-$i.kvorum.shop.svc:7101)"
+  echo "kvorum-$i has $("${kvorum[@]}" get order --endpoints https://kvorum-$i.kvorum.shop.svc:7143)"
 done
 # A command of `kubectl exec` calls 127.0.0.1, which a listener on [::] must serve too.
 in_pod 0 "${kvorum[@]}" status

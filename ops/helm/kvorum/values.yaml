@@ -34,9 +34,14 @@ resources:
 existingSecret: ''
 
 tls:
-  # Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Clients then use HTTPS on port
-  # 7143. The certificate needs the names NAME-client.NAMESPACE.svc, NAME.NAMESPACE.svc and
-  # *.NAME.NAMESPACE.svc.
+  # By default, clients use HTTPS on port 7143. false: plain HTTP on port 7101, which shows the tokens to
+  # the network unless a service mesh encrypts it. An upgrade of a release with plain HTTP needs true
+  # or false here, because TLS changes the URL of all clients.
+  enabled: null
+  # Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate needs the names
+  # NAME-client.NAMESPACE.svc, NAME.NAMESPACE.svc and *.NAME.NAMESPACE.svc. If this is empty, the chart
+  # generates the secret NAME-tls once, with a CA and a certificate for ten years. Argo CD and
+  # `helm template` need this value, or `enabled: false`.
   existingSecret: ''
 
 # Access policy for a cluster that has none yet. Change a stored policy with `kvorum access apply`.

@@ -48,7 +48,6 @@ class Site extends Release {
     cpSync(CHART, path.join(site.#folder, 'kvorum'), { recursive: true });
     site.write('values.yaml', JSON.stringify(values));
     site.writeS3(s3);
-    await site.follow('Installing', 0);
     return site;
   }
 
@@ -94,7 +93,7 @@ class Site extends Release {
     await this.namespace.delete();
     const next = await Site.prepare(this.#drill, s3, moreValues);
     next.write(SAVED_SECRET, this.read(SAVED_SECRET));
-    const [, installation = ''] = blocksOf('Installing', 'bash');
+    const [installation = ''] = blocksOf('Installing', 'bash');
     await next.run(installation.slice(0, installation.indexOf('helm install')));
     return next;
   }
@@ -108,7 +107,7 @@ class Site extends Release {
 }
 
 async function install(drill: Drill, site: Site): Promise<void> {
-  await site.follow('Installing', 1);
+  await site.follow('Installing', 0);
   await site.awaitMembers(3);
   assert.equal(await site.namespace.shell('kvorum-0', 'stat -c %u /data/node'), `${USER_ID}\n`);
   const [client = ''] = blocksOf('A first client', 'yaml');

@@ -19,12 +19,21 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- .Values.existingSecret | default (include "kvorum.name" .) -}}
 {{- end -}}
 
+{{/* Name of the secret with the certificate. Empty if the values ask for plain HTTP. */}}
+{{- define "kvorum.tlsSecret" -}}
+{{- if ne (toString .Values.tls.enabled) "false" -}}
+{{- .Values.tls.existingSecret | default (print (include "kvorum.name" .) "-tls") -}}
+{{- else if .Values.tls.existingSecret -}}
+{{- fail "tls.enabled is false, but tls.existingSecret names a certificate: remove one of the two" -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "kvorum.scheme" -}}
-{{- if .Values.tls.existingSecret }}https{{ else }}http{{ end -}}
+{{- if include "kvorum.tlsSecret" . }}https{{ else }}http{{ end -}}
 {{- end -}}
 
 {{- define "kvorum.port" -}}
-{{- if .Values.tls.existingSecret }}7143{{ else }}7101{{ end -}}
+{{- if include "kvorum.tlsSecret" . }}7143{{ else }}7101{{ end -}}
 {{- end -}}
 
 {{/*
@@ -32,7 +41,7 @@ Istio takes a port with the name http for plain HTTP, unless appProtocol says ot
 names its default protocol, because kustomize would then ignore a patch that names none.
 */}}
 {{- define "kvorum.servicePort" -}}
-{ name: http, port: {{ include "kvorum.port" . }}{{ if .Values.tls.existingSecret }}, appProtocol: https{{ end }} }
+{ name: http, port: {{ include "kvorum.port" . }}{{ if include "kvorum.tlsSecret" . }}, appProtocol: https{{ end }} }
 {{- end -}}
 
 {{/* Fields of both Services. */}}
@@ -71,13 +80,13 @@ same for both sizes, so that scaling restarts no pod. */}}
 {{- /* Without the namespace, so that a copy of the volumes in another one does not dial these pods. */}}
 - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).{{ $name }}:7201' }
 {{- /* With TLS, the plain port serves only the commands of `kubectl exec`. */}}
-- { name: KVORUM_HTTP, value: '{{ if .Values.tls.existingSecret }}127.0.0.1{{ else }}{{ $wildcard }}{{ end }}:7101' }
+- { name: KVORUM_HTTP, value: '{{ if include "kvorum.tlsSecret" . }}127.0.0.1{{ else }}{{ $wildcard }}{{ end }}:7101' }
 - name: KVORUM_HTTP_ADVERTISE
   value: '{{ include "kvorum.scheme" . }}://$(KVORUM_NAME).{{ $name }}.$(NAMESPACE).svc:{{ include "kvorum.port" . }}'
 - { name: KVORUM_ENDPOINTS, value: 'http://127.0.0.1:7101' }
 - { name: KVORUM_SECRET_FILE, value: /secrets/secret }
 - { name: KVORUM_HTTP_TOKEN_FILE, value: /secrets/http-token }
-{{- if .Values.tls.existingSecret }}
+{{- if include "kvorum.tlsSecret" . }}
 - { name: KVORUM_HTTPS, value: '{{ $wildcard }}:7143' }
 - { name: KVORUM_TLS_CERT, value: /tls/tls.crt }
 - { name: KVORUM_TLS_KEY, value: /tls/tls.key }

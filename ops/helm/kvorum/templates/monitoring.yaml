@@ -20,7 +20,7 @@ spec:
         {{- else }}
         credentials: { name: {{ include "kvorum.secret" . | quote }}, key: http-token }
         {{- end }}
-      {{- with .Values.tls.existingSecret }}
+      {{- with include "kvorum.tlsSecret" . }}
       tlsConfig:
         serverName: {{ $name }}.{{ $.Release.Namespace }}.svc
         ca:

@@ -118,7 +118,7 @@ spec:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /secrets, readOnly: true }
             - { name: tmp, mountPath: /tmp }
-            {{- if .Values.tls.existingSecret }}
+            {{- if include "kvorum.tlsSecret" . }}
             - { name: tls, mountPath: /tls, readOnly: true }
             {{- end }}
             {{- if .Values.initialPolicy }}
@@ -132,7 +132,7 @@ spec:
         - { name: tmp, emptyDir: {} }
         - name: secrets
           secret: { secretName: {{ include "kvorum.secret" . | quote }}, defaultMode: 288 } # 0440
-        {{- with .Values.tls.existingSecret }}
+        {{- with include "kvorum.tlsSecret" . }}
         - name: tls
           secret:
             secretName: {{ . | quote }}
