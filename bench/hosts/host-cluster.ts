@@ -120,7 +120,7 @@ export class HostCluster {
           : [process.execPath, this.#programs.kvorum, 'start', ...kvorumArguments(member, all)];
       const command = this.network.on(at, [...disk, ...server]).flat();
       const program = { command, isReady: async () => (await this.#read(at)) !== null, hasOwnGroup: true };
-      this.#processes.add({ ...member, args: [], env: { KVORUM_SECRET: secret }, program });
+      this.#processes.add({ ...member, args: [], env: { KVORUM_SECRET: secret, KVORUM_HTTP_OPEN: 'true' }, program });
     }
   }
 

@@ -83,9 +83,7 @@ export class TokenIssuer {
 /** Asks a node for the id and the time of its cluster. It answers without a leader, too. */
 async function readCluster(values: ClientValues): Promise<Cluster> {
   try {
-    const answer = await askForCluster(values);
-    const { clusterId, lineId } = jsonOf(answer) as { readonly clusterId: string; readonly lineId?: string };
-    return { id: lineId ?? clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
+    return await askForCluster(values);
   } catch (error) {
     if (!KvorumError.is(error)) throw error;
     const advice = 'the token needs the id of the cluster: pass it as --cluster';
@@ -97,13 +95,22 @@ async function readCluster(values: ClientValues): Promise<Cluster> {
  * Asks without a token first. The operator's token may be the one that is to be replaced: expired,
  * or in a file that the shell has just emptied for the new one.
  */
-async function askForCluster(values: ClientValues): Promise<Answer> {
+async function askForCluster(values: ClientValues): Promise<Cluster> {
   const request = { method: 'GET', path: '/v1/cluster' } as const;
   try {
-    return await call({ ...connectionOf({ ...values, httpTokenFile: undefined }), token: undefined }, request);
+    return clusterIn(
+      await call({ ...connectionOf({ ...values, httpTokenFile: undefined }), token: undefined }, request),
+    );
   } catch (error) {
-    // A node with an HTTP token answers no request without a token.
     if (!KvorumError.is(error, 'ERR_UNAUTHENTICATED')) throw error;
-    return await call(connectionOf(values), request);
+    // A member without an HTTP token names both in its refusal.
+    const { tokenIssuer: id, nowMs } = error.details;
+    if (typeof id === 'string' && typeof nowMs === 'number') return { id, nowMs };
+    return clusterIn(await call(connectionOf(values), request));
   }
+}
+
+function clusterIn(answer: Answer): Cluster {
+  const { clusterId, lineId } = jsonOf(answer) as { readonly clusterId: string; readonly lineId?: string };
+  return { id: lineId ?? clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
 }

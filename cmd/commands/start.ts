@@ -13,6 +13,7 @@ import type {
 } from '../../src/api/kvorum-node.ts';
 import { readVariable } from '../../src/base/user-input.ts';
 import { KvorumError, messageOf } from '../../src/errors.ts';
+import { refusePublicFile } from '../../src/node/platform/machine/public-file.ts';
 import { PEER_PORT_OPENED } from '../../src/node/platform/peer-port-channel.ts';
 import { BACKUP_OPTIONS, backupOptions } from '../start/backup-options.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
@@ -360,7 +361,9 @@ async function runNode(invocation: Invocation<typeof OPTIONS>): Promise<ExitCode
     logger.warn({}, `option ignored: ${given.get(key)} overrides ${variable}`);
   }
   for (const file of [values.secretFile, values.httpTokenFile, values.joinTokenFile, values.tlsKey]) {
-    const warning = file === undefined ? null : openToOthers(file);
+    if (file === undefined) continue;
+    refusePublicFile(file);
+    const warning = openToOthers(file);
     if (warning !== null) logger.warn({}, warning);
   }
 

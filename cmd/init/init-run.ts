@@ -21,8 +21,10 @@ const FIRST_POLICY = `// Who may do what. Callers without a token can neither re
   "principals": {
     "root": { "roles": ["admin"] },
     "prometheus": { "roles": ["monitor"] },
-    // "orders": { "write": ["orders", "kit/s/orders/"] },
-  }
+    // "orders": { "write": ["orders/", "kit/s/orders/"], "keyRoles": ["orders"] },
+  },
+  // A key role grants one exact name, such as the shard space of a service.
+  // "keyRoles": { "orders": [{ "access": "readwrite", "key": "orders" }] },
 }
 `;
 

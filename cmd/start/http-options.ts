@@ -74,15 +74,15 @@ export const HTTP_OPTIONS = {
   httpTokenFile: option({
     flags: '--http-token-file <file>',
     description:
-      'file with the bearer token that HTTP requests must carry, or with several; the token may be in KVORUM_HTTP_TOKEN',
+      'file with the bearer token (16 characters or more) that HTTP requests must carry, or with several; the token may be in KVORUM_HTTP_TOKEN',
     parse: filePath,
     fallback: undefined,
-    shown: 'no token is required',
+    shown: 'none; beyond loopback, callers then need an access policy, or KVORUM_HTTP_OPEN=true',
     group: GROUP,
   }),
   corsOrigin: option({
     flags: '--cors-origin <origin>',
-    description: 'origin whose web pages may call the HTTP API; *: any',
+    description: 'origin whose web pages may call the HTTP API; *: any, which needs an HTTP token',
     parse: text,
     fallback: undefined,
     shown: 'none',

@@ -64,7 +64,8 @@ const node = await startNode({
   metadata: ZONE ? { zone: ZONE } : undefined,
   dataDir: DATA_DIR,
   backup: BACKUP_TO ? { to: BACKUP_TO, resume: JOIN !== undefined } : undefined, // survives a scale to zero
-  http: { host: HOST, port: Number(API_PORT), token: KVORUM_HTTP_TOKEN }, // for commands and the console
+  // For commands and the console. Beyond loopback, the node is not ready without a token.
+  http: { host: HOST, port: Number(API_PORT), ...(KVORUM_HTTP_TOKEN !== undefined && { token: KVORUM_HTTP_TOKEN }) },
   logger: app.log.child({}, { level: 'info' }),
   signal,
 }).catch((error: unknown) => (signal.aborted ? process.exit(0) : fail(error)));

@@ -6,7 +6,7 @@
 #
 # Options are environment variables, see docs/reference/configuration.md. The HTTP API listens on
 # loopback of the container. To reach it from outside, set KVORUM_HTTP=0.0.0.0:7101 and
-# KVORUM_HTTP_TOKEN_FILE.
+# KVORUM_HTTP_TOKEN_FILE. Without a token, the node refuses all callers there, and is not ready.
 
 FROM node:26-slim AS build
 WORKDIR /kvorum

@@ -33,6 +33,8 @@ export interface ApiGate {
   readonly logger: Logger | null;
   /** Tokens with full access; null if the server admits callers without a token. */
   readonly httpTokens: { has(token: string): boolean } | null;
+  /** Whether the plain or the HTTPS listener admits callers without credentials. */
+  admitsAnonymous(isSecure: boolean): boolean;
   readonly timing: GateTiming;
   /** Time at which the server was created, by the monotonic clock. */
   readonly startedAt: number;

@@ -83,13 +83,19 @@ export interface HttpOptions {
   /** Limit on requests in progress; further requests get 503 ERR_OVERLOADED. Default 4096. */
   readonly maxInflightRequests?: number | undefined;
   /**
-   * Origin whose web pages may use the API, `*` for any. Default: only pages that the node itself
-   * serves.
+   * Origin whose web pages may use the API. `*` allows any origin, and needs `token`. Default: only
+   * pages that the node itself serves.
    */
   readonly corsOrigin?: string | undefined;
   /**
-   * Bearer token that every /v1 request must carry, or several that are all accepted. A function is
-   * called again for each request. Default: no token is required.
+   * Bearer token with full access, or several that are all accepted. Each has at least 16
+   * characters. A function is called again for each request. With this option, the node refuses
+   * every caller without credentials. The value `undefined` is refused, because it most likely
+   * comes from a variable that is not set.
+   *
+   * Default: none. A listener on loopback then needs no credentials. Any other listener needs an
+   * access token or a client certificate, unless an enforced policy has the principal `anonymous`,
+   * or the variable `KVORUM_HTTP_OPEN` is true.
    */
   readonly token?: string | readonly string[] | (() => string | readonly string[]) | undefined;
   /**

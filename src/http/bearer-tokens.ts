@@ -5,10 +5,14 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 
 import type { HttpOptions, Logger } from '../api/kvorum-node.ts';
-import { messageOf } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import { trimText } from '../base/user-input.ts';
+import { isRepetitive } from '../node/options/secrets.ts';
 
 type TokenOption = NonNullable<HttpOptions['token']>;
+
+/** A node limits no guesses, so a token must be as long as the cluster secret. */
+const MIN_TOKEN_LENGTH = 16;
 
 export class BearerTokens {
   readonly #option: TokenOption;
@@ -20,8 +24,8 @@ export class BearerTokens {
   #problem: string | null = null;
 
   /**
-   * `reloaded`: called after a change of the tokens. Throws the error of a function that cannot
-   * return the tokens.
+   * `reloaded`: called after a change of the tokens. Throws ERR_CONFIG for a token that can be
+   * guessed, and the error of a function that cannot return the tokens.
    */
   constructor(option: TokenOption, logger: Logger | null, reloaded: () => void = () => undefined) {
     this.#reloaded = reloaded;
@@ -56,16 +60,28 @@ export class BearerTokens {
   }
 
   #use(texts: readonly string[]): void {
+    const tokens = texts.map((text) => trimText(text).text);
+    for (const token of tokens) refuseGuessable(token);
     this.#texts = texts;
-    this.#digests = texts.map((text) => digest(trimText(text).text));
+    this.#digests = tokens.map(digest);
   }
+}
+
+function refuseGuessable(token: string): void {
+  const isShort = token.length < MIN_TOKEN_LENGTH;
+  if (!isShort && !isRepetitive(token)) return;
+  const fault = isShort ? `has ${token.length} characters, and needs ${MIN_TOKEN_LENGTH}` : 'repeats a few characters';
+  throw new KvorumError(
+    'ERR_CONFIG',
+    `the HTTP token ${fault}, so it can be guessed: make one with \`openssl rand -hex 32\``,
+  );
 }
 
 /**
  * Returns the tokens as they are now: one in each line, as in the file of `--http-token-file`. An
  * empty list would refuse every request. Of several lines, those that begin with `#` are comments.
  */
-export function textsOf(option: TokenOption): readonly string[] {
+function textsOf(option: TokenOption): readonly string[] {
   const given = typeof option === 'function' ? option() : option;
   const texts = typeof given === 'string' ? [given] : given;
   if (!Array.isArray(texts) || !texts.every((text) => typeof text === 'string')) {

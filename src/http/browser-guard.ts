@@ -24,9 +24,8 @@ export class BrowserGuard {
   constructor({ corsOrigin, token, host, hostNames = [] }: ServeOptions, memberUrls: () => readonly string[]) {
     this.#memberUrls = memberUrls;
     this.allowedOrigin = corsOrigin === undefined ? null : normalOrigin(corsOrigin);
-    // A page whose own name was pointed to this machine has no token, and gains nothing if any page
-    // is allowed.
-    const checked = token === undefined && this.allowedOrigin !== ANY;
+    // A page whose own name was pointed to this machine has no token.
+    const checked = token === undefined;
     const own = [hostname(), hostname().replace(/\..*$/u, ''), host ?? 'localhost'];
     this.#names = checked ? new Set([...own, ...hostNames].map(nameOf)) : null;
   }

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
+import type { TLSSocket } from 'node:tls';
 
 import { Registry } from 'prom-client';
 
@@ -20,6 +21,7 @@ import type { KvorumNode, Logger } from '../api/kvorum-node.ts';
 import type { Tracer } from '../base/tracing.ts';
 import { fileSharesOf } from '../node/platform/machine/open-files.ts';
 import { connectionOf } from './connection.ts';
+import { ListenerGuard } from './listener-guard.ts';
 import { RequestLimiter } from './load-control/request-limiter.ts';
 import { BearerTokens } from './bearer-tokens.ts';
 import { BrowserGuard } from './browser-guard.ts';
@@ -90,6 +92,8 @@ export interface Documents {
 /** Caller without a token, in the access policy. */
 const ANONYMOUS: Caller = { name: 'anonymous', tokenId: null };
 const ACCESS_TOKEN_PREFIX = 'kva';
+const CLOSED_LISTENER =
+  'beyond loopback, a node serves callers without a token only if an enforced policy has the principal anonymous';
 /**
  * Time for which a connection keeps the caller of its token. Permissions are checked with each
  * request all the same.
@@ -124,8 +128,7 @@ export class ServerContext {
   guestStreams = 0;
   /** Set while the API is served over HTTPS. */
   tls: TlsState | null = null;
-  /** Whether other machines can connect to each listener. */
-  readonly listeners = new Map<'http' | 'https', boolean>();
+  readonly listeners: ListenerGuard;
   /** Error that has stopped the node, null while it runs. */
   failure: Error | null = null;
   readonly startedAt = performance.now();
@@ -140,6 +143,13 @@ export class ServerContext {
     this.node = guardNode(node);
     this.ttlLeases = new TtlLeases(this.node, realEnvironment);
     this.access = accessOf(this.node);
+    this.listeners = new ListenerGuard(options, this.access);
+    this.httpTokens =
+      options.token === undefined
+        ? null
+        : new BearerTokens(options.token, options.logger ?? null, () =>
+            this.audit?.record({ call: 'reloadHttpToken' }),
+          );
     this.audit = auditOf(node);
     this.options = options;
     this.logger = options.logger ?? null;
@@ -181,7 +191,7 @@ export class ServerContext {
         eventLoopDelayMs: this.limiter.eventLoopDelayMs,
         auditLost: this.audit?.lost ?? 0,
         tls: this.tls,
-        listeners: this.listeners,
+        listeners: this.listeners.beyondLoopback,
       }),
       { credentialEnds: () => this.#credentialEnds(), isOpenToAnonymous: () => this.#isOpenToAnonymous() },
     );
@@ -192,10 +202,6 @@ export class ServerContext {
     });
     this.#cors = this.browsers.allowedOrigin === null ? null : corsHeaders(this.browsers.allowedOrigin);
     this.#refusals = this.logger === null ? null : new RefusalLog(this.logger);
-    this.httpTokens =
-      options.token === undefined
-        ? null
-        : new BearerTokens(options.token, this.logger, () => this.audit?.record({ call: 'reloadHttpToken' }));
     void node.failed.then((error) => {
       this.failure = error;
     });
@@ -244,7 +250,7 @@ export class ServerContext {
     hasCredential = token !== undefined,
   ): Caller | 'everyone' | null {
     const { access } = this;
-    if (this.httpTokens === null && access === null) return 'everyone';
+    if (this.httpTokens === null && access === null && this.#admitsAnonymous(socket)) return 'everyone';
     const connection = connectionOf(socket);
     // A token always decides, even a wrong one: a proxy must not lend its certificate to it.
     if (!hasCredential && this.#isAccepted(connection.certified)) return connection.certified;
@@ -252,13 +258,13 @@ export class ServerContext {
     // The HTTP token has the role admin.
     if (token !== undefined && this.httpTokens?.has(token) === true) return 'everyone';
     const isAccessToken = token !== undefined && token.startsWith(ACCESS_TOKEN_PREFIX);
-    const caller = isAccessToken ? access?.authenticate(token) : this.httpTokens === null ? ANONYMOUS : null;
+    const caller = isAccessToken ? access?.authenticate(token) : null;
     if (caller !== null && caller !== undefined) {
-      if (isAccessToken) connection.keepCaller(caller, now + CALLER_MS);
+      connection.keepCaller(caller, now + CALLER_MS);
       return caller;
     }
-    // Without a policy, a node without an HTTP token ignores tokens.
-    if (this.httpTokens === null && access?.revision === 0) return ANONYMOUS;
+    // Without a policy, a wrong access token counts as none.
+    if ((!isAccessToken || access?.revision === 0) && this.#admitsAnonymous(socket)) return ANONYMOUS;
     if (this.#cannotCheckYet(token, connection.certified)) return null;
     this.#refusals?.record(socket.remoteAddress, () => (isAccessToken ? { reason: access?.whyInvalid(token) } : {}));
     return null;
@@ -274,15 +280,32 @@ export class ServerContext {
       return new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
     }
     let reason = 'this request needs Authorization: Bearer with the right token';
+    if (this.httpTokens === null) reason = this.listeners.problem() ?? `${reason}: ${CLOSED_LISTENER}`;
     if (this.access !== null && token?.startsWith(ACCESS_TOKEN_PREFIX) === true) reason = this.access.whyInvalid(token);
     else if (authorization === undefined && certified !== null)
       reason += `: the access policy has no principal ${certified.name}, which the client certificate names`;
-    return new KvorumError('ERR_UNAUTHENTICATED', reason);
+    return new KvorumError('ERR_UNAUTHENTICATED', reason, { details: this.#signingDetails() });
   }
 
-  /** True if the credential needs the access policy, which a starting node does not have. */
+  /**
+   * Returns what the holder of the cluster secret needs to sign its first token. The probes show
+   * the id of the cluster too. On a node with an HTTP token, operators ask with that token.
+   */
+  #signingDetails(): Record<string, unknown> {
+    const nowMs = this.httpTokens === null ? (this.access?.now() ?? null) : null;
+    if (nowMs === null) return {};
+    const { clusterId, lineId = clusterId } = this.node.cluster();
+    return { tokenIssuer: lineId, nowMs: Math.round(nowMs) };
+  }
+
+  #admitsAnonymous(socket: Socket): boolean {
+    return this.listeners.admitsAnonymous((socket as Partial<TLSSocket>).encrypted === true);
+  }
+
+  /** True if the access policy decides on this caller, and a starting node does not have it. */
   #cannotCheckYet(token: string | undefined, certified: Caller | null): boolean {
-    return (token?.startsWith(ACCESS_TOKEN_PREFIX) ?? certified !== null) && this.access?.isPending === true;
+    const needsPolicy = this.httpTokens === null || (token?.startsWith(ACCESS_TOKEN_PREFIX) ?? certified !== null);
+    return needsPolicy && this.access?.isPending === true;
   }
 
   /** A certificate stands in for the HTTP token only if the policy has its principal. */

@@ -13,13 +13,15 @@ import type { GuestPort } from './guest/guest-port.ts';
 import type { ServeOptions } from './options.ts';
 import type { ServerContext } from './server-context.ts';
 import { TlsListener } from './tls/tls-listener.ts';
-import { warnOfSettings } from './warnings.ts';
+import { refuseUnsafeSettings } from './unsafe-settings.ts';
 
 export interface HttpServer {
   /** Base URL, without a slash at the end. */
   readonly url: string;
   /** The same with HTTPS; null without TLS. */
   readonly secureUrl: string | null;
+  /** Returns why the server refuses every caller on another machine, or null. */
+  problem(): string | null;
   /**
    * Refuses new requests with 503 ERR_CLOSED, and closes their connections. Streams end with the
    * same error. Requests in progress go on. Probes and metrics still work, and `/readyz` answers
@@ -35,9 +37,10 @@ export interface HttpServer {
 
 /**
  * Serves `node`. Rejects ERR_ADDRESS_IN_USE if the port is in use, ERR_CONFIG if the address cannot
- * be used.
+ * be used or the settings are unsafe.
  */
 export async function startHttp(node: KvorumNode, options: ServeOptions = {}): Promise<HttpServer> {
+  refuseUnsafeSettings(options);
   const { app, serverContext, guestPort } = createApp(node, options);
   const { host = '127.0.0.1', port = 7101, logger, plain = true, tls } = options;
   if (!plain && tls === undefined) throw new KvorumError('ERR_CONFIG', 'http.plain is false, and http.tls is missing');
@@ -52,14 +55,14 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
         further.push({ close: () => closeServer(server) });
       }
       const address = app.server.address() as AddressInfo;
-      serverContext.listeners.set('http', !isLoopbackHost(address.address));
+      serverContext.listeners.beyondLoopback.set('http', !isLoopbackHost(address.address));
       url = urlOf('http', address);
     }
     if (tls !== undefined) {
       const listener = await listenTls(app, serverContext, tls);
       further.push(listener);
       serverContext.tls = listener;
-      serverContext.listeners.set('https', !isLoopbackHost(listener.address.address));
+      serverContext.listeners.beyondLoopback.set('https', !isLoopbackHost(listener.address.address));
       secureUrl = urlOf('https', listener.address);
       logger?.info({ url: secureUrl, notAfter: new Date(listener.notAfterMs) }, 'HTTP API is listening with TLS');
     }
@@ -68,24 +71,17 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
     await app.close();
     throw KvorumError.is(error) ? error : listenError(error as NodeJS.ErrnoException, host, port);
   }
-  if (url !== null && !isLoopbackHost(host)) {
-    const guarded =
-      options.token === undefined
-        ? 'and without a token: anyone who can reach it can read and write'
-        : 'but with a token';
-    const message = `HTTP API is listening on a non-loopback address without TLS ${guarded}`;
-    logger?.warn({ host, url }, message);
+  if (serverContext.listeners.beyondLoopback.get('http') === true) {
+    logger?.warn(
+      { host, url },
+      'HTTP API is listening beyond loopback without TLS: tokens and values are not encrypted',
+    );
   }
-  if (serverContext.listeners.get('https') === true && options.token === undefined && tls?.clientCaFile === undefined) {
-    const risk = 'unless an access policy is enforced, anyone who can reach it can read and write';
-    const message = `HTTPS API is listening on a non-loopback address without a token or client certificates: ${risk}`;
-    logger?.warn({ host: tls?.host, url: secureUrl }, message);
-  }
-  warnOfSettings(options);
   let closing: Promise<void> | null = null;
   return {
     url: url ?? secureUrl!,
     secureUrl,
+    problem: () => serverContext.listeners.problem(),
     stopAccepting: () => {
       serverContext.stopAccepting();
       guestPort?.stopAccepting();

@@ -77,7 +77,7 @@ export class ServiceLifecycle {
     const repeat: Repeat = (step) => this.#whenReachable(step);
     try {
       // First, so that the platform sees a live process while the instance waits for the cluster.
-      if (healthPort !== undefined) await this.#serveHealth(healthHost, healthPort);
+      if (healthPort !== undefined) await this.#serveHealth(healthHost, healthPort, options.metricsToken);
       await repeat(() => this.#connection.open());
       if (producer) await startProducer(this.#parts, repeat);
       else if (this.#parts.cells.length === 1) await this.#startOnCluster({ address, version, weight }, repeat);
@@ -143,9 +143,9 @@ export class ServiceLifecycle {
     }
   }
 
-  async #serveHealth(host: string, port: number): Promise<void> {
+  async #serveHealth(host: string, port: number, metricsToken: string | undefined): Promise<void> {
     const [readiness, registry] = [this.#readiness, this.#parts.registry];
-    this.#healthServer = await HealthServer.listen({ host, port, readiness, registry });
+    this.#healthServer = await HealthServer.listen({ host, port, metricsToken, readiness, registry });
   }
 
   async #register(instance: KitInstance, entry: RegistryEntry, repeat: Repeat): Promise<void> {

@@ -159,6 +159,11 @@ export interface StartOptions {
    * or '::'.
    */
   readonly healthHost?: string | undefined;
+  /**
+   * Bearer token that requests for `/metrics` must carry, with at least 16 characters. Default:
+   * none, and `/metrics` is served only if `healthHost` is a loopback address.
+   */
+  readonly metricsToken?: string | undefined;
 }
 
 const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
@@ -201,6 +206,7 @@ export const START_OPTIONS: OptionNames<StartOptions> = {
   weight: true,
   healthPort: true,
   healthHost: true,
+  metricsToken: true,
   producer: true,
 };
 

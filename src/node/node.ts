@@ -425,6 +425,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       phase: this.#phase,
       joined: this.#joined,
       awaitsPolicy: this.#awaitsPolicy,
+      httpProblem: this.#runtime.server?.problem() ?? null,
     });
   }
 

@@ -12,6 +12,8 @@ export interface NodeState {
   readonly joined: JoinedNode | null;
   /** The node does not know the access policy yet. */
   readonly awaitsPolicy: boolean;
+  /** Why the HTTP API refuses every caller on another machine; null if it does not. */
+  readonly httpProblem: string | null;
 }
 
 /** The mark itself may name a key, and readiness needs no credentials. */
@@ -57,12 +59,16 @@ export function readinessOf(state: NodeState): Readiness {
     if (voterLinks.reason !== null) check('links', false, voterLinks.reason);
     if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
+  if (state.httpProblem !== null) check('callers', false, state.httpProblem);
   return { ready: checks.every(({ ok }) => ok), checks };
 }
 
-/** True if the node is ready, or only waits for links. A Hello is sent before its link exists. */
+/**
+ * True if the node can serve its peers. A Hello is sent before its link exists, and peers do not
+ * use the HTTP API.
+ */
 export function isServing({ checks }: Readiness): boolean {
-  return checks.every(({ name, ok }) => ok || name === 'links');
+  return checks.every(({ name, ok }) => ok || name === 'links' || name === 'callers');
 }
 
 /** True when the start of a node with `voters` resolves. `isNew`: it has joined in this process. */

@@ -80,9 +80,13 @@ test('commands that hold or watch something use a peer port with an access token
 const ADMIN = { roles: ['admin'] };
 
 /** Starts a node with a secret and without a policy. */
-async function startWithSecret() {
+async function startWithSecret(host = '127.0.0.1') {
   const secret = secretFile(SECRET);
-  const node = await startNode({ dataDir: path.join(path.dirname(secret), 'data'), secret: SECRET, http: { port: 0 } });
+  const node = await startNode({
+    dataDir: path.join(path.dirname(secret), 'data'),
+    secret: SECRET,
+    http: { host, port: 0 },
+  });
   onTestFinished(async () => await node.close());
   const run = (...args: string[]) => inProcess([...args, '--endpoints', node.url!]);
   const apply = (principals: object, ...options: string[]) =>
@@ -122,6 +126,16 @@ test('a token begins at the time of the cluster, even if the clock of the asked 
   access.now = () => Date.UTC(2040, 0, 1);
   const { stdout } = await run('access', 'token', 'root', '--secret-file', secret, '--ttl', '1d');
   expect(parseAccessToken(stdout.trim())?.claims.expiresMs).toBe(Date.UTC(2040, 0, 2));
+});
+
+test('beyond loopback, the secret applies the first policy, and makes a token at the time of the cluster', async () => {
+  const { secret, run, apply, access } = await startWithSecret('0.0.0.0');
+  expect((await run('put', 'a', '1')).stderr).toContain('KVORUM_HTTP_OPEN');
+  expect(await apply({ root: ADMIN }, '--secret-file', secret)).toMatchObject({ code: 0, stderr: '' });
+  access.now = () => Date.UTC(2040, 0, 1);
+  const { stdout } = await run('access', 'token', 'root', '--secret-file', secret, '--ttl', '1d');
+  expect(parseAccessToken(stdout.trim())?.claims.expiresMs).toBe(Date.UTC(2040, 0, 2));
+  expect(await run('put', 'a', '1', '--http-token-file', secretFile(stdout))).toMatchObject({ code: 0 });
 });
 
 test('a token that was made with the secret applies the first policy', async () => {

@@ -356,6 +356,8 @@ test('the data of an embedded node is checked, not the open volume around it', n
 });
 
 test('a single node that listens for the network without a token is found over loopback', async () => {
+  vi.stubEnv('KVORUM_HTTP_OPEN', 'true');
+  onTestFinished(() => void vi.unstubAllEnvs());
   const dataDir = testDirectory();
   const real = await startNode({ dataDir, http: { host: '0.0.0.0', port: 0 } });
   onTestFinished(async () => await real.close());

@@ -89,7 +89,7 @@ beforeAll(async () => {
     store: { keepMs: undefined },
     timing: { heartbeatMs: undefined },
     gossip: { probeIntervalMs: undefined },
-    http: { port: 0, host: undefined, corsOrigin: undefined, token: undefined, maxInflightRequests: undefined },
+    http: { port: 0, host: undefined, corsOrigin: undefined, maxInflightRequests: undefined },
   });
 });
 

@@ -145,7 +145,7 @@ test('probes', async () => {
 });
 
 test('a token guards everything but probes and documents', async () => {
-  const { send } = await serve({ token: 'correct horse' });
+  const { send } = await serve({ token: 'correct horse battery' });
   const token = 'correct-horse-battery';
   const { send: guarded } = await serve({ token });
   const get = (target: string, authorization?: string, method = 'GET') =>
@@ -181,7 +181,7 @@ test('CORS is off unless asked for', async () => {
   expect((await send('/v1/kv/a', { headers: origin })).headers['access-control-allow-origin']).toBeUndefined();
   expect((await send('/v1/kv/a', { method: 'OPTIONS', headers: origin })).status).toBe(403);
 
-  const { send: open, put } = await serve({ corsOrigin: 'https://app.test', token: 'secret-token' });
+  const { send: open, put } = await serve({ corsOrigin: 'https://app.test', token: 'a-token-of-the-operator' });
   const preflight = await open('/v1/kv/a', { method: 'OPTIONS', headers: origin });
   expect(preflight.status).toBe(204);
   expect(preflight.headers).toMatchObject({
@@ -190,7 +190,7 @@ test('CORS is off unless asked for', async () => {
     'access-control-allow-headers': expect.stringContaining('If-Match'),
     vary: 'Origin',
   });
-  const written = await put('/v1/kv/a', 'x', { authorization: 'Bearer secret-token' });
+  const written = await put('/v1/kv/a', 'x', { authorization: 'Bearer a-token-of-the-operator' });
   expect(written.headers['access-control-expose-headers']).toMatch(
     /ETag.*X-Revision.*X-Request-Id.*Idempotency-Replayed/u,
   );

@@ -114,9 +114,10 @@ describe('browsers', () => {
       'sec-fetch-mode': 'cors',
       origin: OTHER,
       'accept-language': 'en',
+      authorization: 'Bearer a-token-with-sixteen',
     };
     for (const corsOrigin of [OTHER, `${OTHER}/`, '*']) {
-      const { send, put } = await serve({ corsOrigin });
+      const { send, put } = await serve({ corsOrigin, ...(corsOrigin === '*' && { token: 'a-token-with-sixteen' }) });
       const written = await put('/v1/kv/a', 'x', headers);
       expect([written.status, written.headers['access-control-allow-origin']]).toEqual([
         200,

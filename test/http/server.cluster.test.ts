@@ -10,6 +10,8 @@ import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 vi.mock('node:dns/promises', { spy: true });
 
+const TOKEN = 'a-token-that-nobody-knows';
+
 test('a taken port', async () => {
   const { port } = await serve();
   await expect(startHttp(new FakeNode(), { port })).rejects.toMatchObject({
@@ -23,7 +25,7 @@ test('an address that is not of this machine', async () => {
   await expect(startHttp(new FakeNode(), { host: '192.0.2.1', port: 0 })).rejects.toMatchObject({ code: 'ERR_CONFIG' });
 });
 
-test('loopback is the default and quiet; anything else is said loudly', async () => {
+test('loopback is the default and quiet; plain HTTP on another address causes a warning', async () => {
   const warnings: string[] = [];
   const quiet = (): void => undefined;
   const logger = {
@@ -36,12 +38,11 @@ test('loopback is the default and quiet; anything else is said loudly', async ()
   expect(server.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/u);
   expect(warnings).toEqual([]);
   expect((await send('/metrics')).text).toContain('kvorum_http_beyond_loopback{protocol="http"} 0\n');
-  const { server: wide, send: sendWide } = await serve({ logger, host: '0.0.0.0' });
-  expect((await sendWide('/metrics')).text).toContain('kvorum_http_beyond_loopback{protocol="http"} 1\n');
+  const { server: wide, send: sendWide } = await serve({ logger, host: '0.0.0.0', token: TOKEN });
+  const headers = { authorization: `Bearer ${TOKEN}` };
+  expect((await sendWide('/metrics', { headers })).text).toContain('kvorum_http_beyond_loopback{protocol="http"} 1\n');
   expect(wide.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/u);
-  expect(warnings).toEqual([expect.stringMatching(/non-loopback address without TLS and without a token/u)]);
-  await serve({ logger, host: '0.0.0.0', token: 'a-token-that-nobody-knows' });
-  expect(warnings[1]).not.toContain('without a token');
+  expect(warnings).toEqual([expect.stringContaining('beyond loopback without TLS')]);
 });
 
 test('localhost: its addresses share the limit of connections and the metrics', async () => {
@@ -59,29 +60,16 @@ test('localhost: its addresses share the limit of connections and the metrics', 
   for (const wire of [...wires, ...more]) await wire.until(({ closed }) => closed);
 });
 
-test('settings that leave the API open are allowed, and said', async () => {
-  const said: string[] = [];
-  const quiet = (): void => undefined;
-  const warn = (_: object, message: string): void => void said.push(message);
-  const logger = { debug: quiet, info: quiet, error: quiet, warn };
-  await serve({ logger, corsOrigin: '*', token: 'a-token-that-nobody-knows' });
-  await serve({ logger, corsOrigin: 'https://app.test' });
-  expect(said).toEqual([]);
-  await serve({ logger, corsOrigin: '*' });
-  await serve({ logger, token: 'fifteen-letters' });
-  await serve({ logger, token: 'ababababababababab' });
-  const unset = { token: process.env['KVORUM_TEST_UNSET'] } as ServeOptions;
-  await serve({ logger, ...unset });
-  expect(said).toEqual([
-    expect.stringContaining('any web page'),
-    expect.stringContaining('short and can be guessed'),
-    expect.stringContaining('hardly any different characters'),
-    expect.stringContaining('http.token is undefined'),
-  ]);
-  const emitted = vi.spyOn(process, 'emitWarning').mockImplementation(quiet);
-  await serve({ corsOrigin: '*' });
-  await serve(unset);
-  expect(emitted.mock.calls).toEqual([[said[3], 'KvorumWarning']]);
+test.for<[ServeOptions, RegExp]>([
+  [{ corsOrigin: '*' }, /any web page/u],
+  [{ token: 'fifteen-letters' }, /has 15 characters/u],
+  [{ token: [TOKEN, ' fifteen-letters '] }, /has 15 characters/u],
+  [{ token: () => 'short' }, /has 5 characters/u],
+  [{ token: '' }, /has 0 characters/u],
+  [{ token: 'ababababababababab' }, /repeats a few characters/u],
+  [{ token: undefined }, /http.token is undefined/u],
+])('the settings %j would leave the API open, and are refused', async ([options, message]) => {
+  await expect(serve(options)).rejects.toMatchObject({ code: 'ERR_CONFIG', message: expect.stringMatching(message) });
 });
 
 test('close: pending requests are answered, new ones are refused, and then the port is free', async () => {

@@ -3,10 +3,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import pg from 'pg';
 import { expect, onTestFinished, test } from 'vitest';
+import { parse } from 'yaml';
 
+import { startNode } from '../../src/index.ts';
 import { PatroniCluster } from '../etcd/patroni/patroni-cluster.ts';
 import { needs, program } from '../support/needs.ts';
+import { readPage } from '../support/pages.ts';
 import { Cluster } from '../support/processes/node-cluster.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { until } from '../../src/lab/until.ts';
 
 test(
@@ -57,5 +61,22 @@ test(
     const { rows } = await until(async () => await pool.query<{ id: number }>('select id from rows'), { what: 'rows' });
     const stored = new Set(rows.map(({ id }) => id));
     expect(committed.filter((id) => !stored.has(id))).toEqual([]);
+  },
+);
+
+test(
+  'with the settings of the manual, Patroni elects a primary at a node beyond loopback',
+  { ...needs(program('patroni'), 'postgres'), timeout: 400_000 },
+  async () => {
+    const sample = /## Patroni\n.*?```yaml\n(.*?)```/su.exec(readPage('docs/reference/etcd.md'))![1]!;
+    const token = 'the-token-of-the-operator';
+    const { etcd3 } = parse(sample.replace('THE-HTTP-TOKEN', token)) as { etcd3: object };
+    const node = await startNode({ dataDir: testDirectory(), http: { host: '0.0.0.0', port: 0, token } });
+    onTestFinished(() => node.close());
+    const patroni = new PatroniCluster();
+    onTestFinished(() => patroni.stop());
+    await patroni.start([node.url!], testDirectory(), etcd3);
+    const { entry } = await node.get('/service/postgres/leader');
+    expect(Buffer.from(entry!.value).toString()).toBe((await patroni.healthyPrimary()).name);
   },
 );

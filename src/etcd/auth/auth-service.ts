@@ -94,8 +94,12 @@ async function authenticate(
   // A password is the only credential that most clients of etcd can send.
   if (httpTokens?.has(password) === true) return { header: call.header(), token: password };
   await gate.access?.refresh(optionsOf(call));
-  // After this answer a client calls without a token, which a node with an HTTP token refuses.
-  if (httpTokens === null && gate.access !== null && (gate.access.policy() ?? OPEN_POLICY).open === true) {
+  // After this answer a client calls without a token, which not every listener admits.
+  if (
+    gate.admitsAnonymous(call.isSecure) &&
+    gate.access !== null &&
+    (gate.access.policy() ?? OPEN_POLICY).open === true
+  ) {
     throw etcdError('authNotEnabled');
   }
   try {

@@ -30,6 +30,7 @@ export function createGate(context: ServerContext, serveStream: ApiGate['serveSt
     audit,
     logger,
     httpTokens,
+    admitsAnonymous: (isSecure) => context.listeners.admitsAnonymous(isSecure),
     timing: {
       requestTimeoutMs: options.requestTimeoutMs ?? 30_000,
       stallMs: streams.limits.stallMs,

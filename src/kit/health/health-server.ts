@@ -1,10 +1,14 @@
-/** HTTP server for the platform: liveness, readiness and metrics of an instance. */
+/**
+ * HTTP server for the platform: liveness, readiness and metrics of an instance. Beyond loopback,
+ * only the probes need no token, because the metrics name flows and count orders (ADR 0101).
+ */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { isIP, isIPv6, type AddressInfo, type Server as Listener } from 'node:net';
 import type { Registry } from 'prom-client';
 
 import { KvorumError, messageOf } from '../../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
+import { BearerTokens } from '../../http/bearer-tokens.ts';
 import { addressesOf, closeServer, isExclusive, listenFurther } from '../../http/further-addresses.ts';
 import type { Readiness } from './readiness.ts';
 
@@ -12,6 +16,7 @@ export interface HealthServerOptions {
   readonly host: string;
   /** 0: the system chooses. */
   readonly port: number;
+  readonly metricsToken?: string | undefined;
   readonly registry: Registry;
   readonly readiness: Readiness;
 }
@@ -27,16 +32,18 @@ const TEXT = 'text/plain; charset=utf-8';
 export class HealthServer {
   readonly #options: HealthServerOptions;
   readonly #server: Server;
+  readonly #tokens: BearerTokens | null;
   #further: readonly Listener[] = [];
 
   private constructor(options: HealthServerOptions) {
     this.#options = options;
+    this.#tokens = options.metricsToken === undefined ? null : new BearerTokens(options.metricsToken, null);
     this.#server = createServer((request, response) => void this.#handle(request, response));
   }
 
   /**
    * Rejects with ERR_ADDRESS_IN_USE if the port is in use, and with ERR_CONFIG if the address
-   * cannot be used.
+   * cannot be used or the token can be guessed.
    */
   static async listen(options: HealthServerOptions): Promise<HealthServer> {
     const server = new HealthServer(options);
@@ -87,6 +94,7 @@ export class HealthServer {
 
   async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { status, type, body } = await this.#answer(request);
+    if (status === 401) response.setHeader('www-authenticate', 'Bearer realm="kvorum"');
     response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' });
     response.end(request.method === 'HEAD' ? undefined : body);
   }
@@ -101,6 +109,9 @@ export class HealthServer {
       return text(isReady ? 200 : 503, reason);
     }
     if (path !== '/metrics') return text(404, 'try /healthz, /readyz or /metrics');
+    if (!this.#mayReadMetrics(request)) {
+      return text(401, '/metrics needs Authorization: Bearer with the metricsToken that the service was started with');
+    }
     const { registry } = this.#options;
     try {
       return { status: 200, type: registry.contentType, body: await registry.metrics() };
@@ -108,6 +119,11 @@ export class HealthServer {
       // A metric of the user failed to read its value.
       return text(500, messageOf(error));
     }
+  }
+
+  #mayReadMetrics({ headers }: IncomingMessage): boolean {
+    if (this.#tokens === null) return isLoopbackHost((this.#server.address() as AddressInfo | null)?.address ?? '');
+    return this.#tokens.has(/^Bearer +(\S+)$/iu.exec(headers.authorization ?? '')?.[1] ?? '');
   }
 }
 

@@ -212,6 +212,8 @@ export class Agent extends MemberCalls implements KvorumNode {
       },
       { name: 'member', ok: size > 0, detail: size > 0 ? `${name} serves it` : 'no member can be reached' },
     ];
+    const httpProblem = this.#runtime.server?.problem() ?? null;
+    if (httpProblem !== null) checks.push({ name: 'callers', ok: false, detail: httpProblem });
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 

@@ -5,6 +5,8 @@ export interface NodeServer {
   readonly url: string;
   /** Null without TLS. */
   readonly secureUrl: string | null;
+  /** Returns why the server refuses every caller on another machine, or null. */
+  problem(): string | null;
   stopAccepting(): void;
   close(options: { drainTimeoutMs: number }): Promise<void>;
 }

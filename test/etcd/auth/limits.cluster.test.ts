@@ -43,13 +43,13 @@ test.each([
 ] as const)(
   'unfinished calls of %s are bounded, and take no place of a caller with a token',
   async (method, limit, refusal) => {
-    const options = { token: 'right', maxInflightRequests: limit };
+    const options = { token: 'a-token-of-the-operator', maxInflightRequests: limit };
     const { server, open, call, untilMetric, untilIdle } = await serveEtcd({}, options);
     expect((await call(method, frameHead(1_000_000))).status).toBe(RESOURCE_EXHAUSTED);
     const flooding = connect(server.url);
     const calls = Array.from({ length: limit }, () => new RawCall(flooding, method));
     await untilMetric(`kvorum_http_inflight_requests ${limit}`);
-    expect((await call('Range', frame('RangeRequest'), { token: 'right' })).status).toBe(0);
+    expect((await call('Range', frame('RangeRequest'), { token: 'a-token-of-the-operator' })).status).toBe(0);
     expect((await open(method).outcome).status).toBe(refusal);
     for (const { stream } of calls) stream.close();
     await untilIdle();

@@ -31,14 +31,14 @@ export class PatroniCluster {
   }
 
   /** `nodeUrls`: URLs of the Kvorum nodes. Resolves when a primary has a synchronous standby. */
-  async start(nodeUrls: readonly string[], logFolder: string): Promise<void> {
+  async start(nodeUrls: readonly string[], logFolder: string, login: object = {}): Promise<void> {
     const hosts = nodeUrls.map((url) => new URL(url).host);
     const ports = await freePorts(2 * MEMBERS);
     for (let at = 0; at < MEMBERS && !this.#isStopped; at++) {
       const name = `postgres-${at + 1}`;
       const [postgresPort = 0, apiPort = 0] = ports.slice(2 * at);
       const logFile = path.join(logFolder, `${name}.log`);
-      const member = new PatroniMember({ name, postgresPort, apiPort, hosts, logFile });
+      const member = new PatroniMember({ name, postgresPort, apiPort, hosts, login, logFile });
       this.#members.push(member);
       member.start();
     }

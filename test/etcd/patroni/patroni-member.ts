@@ -55,6 +55,8 @@ export interface MemberSpec {
   readonly apiPort: number;
   /** HOST:PORT of the HTTP API of each Kvorum node. */
   readonly hosts: readonly string[];
+  /** Further fields of the section `etcd3`. */
+  readonly login: object;
   readonly logFile: string;
 }
 
@@ -127,7 +129,7 @@ function configurationOf(spec: MemberSpec, directory: string, binDir: string): o
   return {
     scope: 'postgres',
     name: spec.name,
-    etcd3: { hosts: spec.hosts },
+    etcd3: { ...spec.login, hosts: spec.hosts },
     restapi: { listen: api, connect_address: api },
     watchdog: { mode: 'off' },
     bootstrap: {

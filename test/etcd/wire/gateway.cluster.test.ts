@@ -130,12 +130,14 @@ test.each([
 });
 
 test('metadata and the token are read from the headers of the gateway', async () => {
-  const { post, node } = await serveEtcd({}, { token: 'secret' });
+  const { post, node } = await serveEtcd({}, { token: 'a-token-of-the-operator' });
   node.ready = false;
   const statusOf = async (headers = {}): Promise<number> => (await post(RANGE, KEY, headers)).status;
   expect([await statusOf(), await statusOf({ authorization: 'wrong' })]).toEqual([400, 401]);
-  expect(await statusOf({ authorization: 'secret' })).toBe(200);
-  expect(await statusOf({ 'grpc-metadata-token': 'secret', 'grpc-metadata-hasleader': 'true' })).toBe(503);
+  expect(await statusOf({ authorization: 'a-token-of-the-operator' })).toBe(200);
+  expect(await statusOf({ 'grpc-metadata-token': 'a-token-of-the-operator', 'grpc-metadata-hasleader': 'true' })).toBe(
+    503,
+  );
 });
 
 test('a foreign web page is refused, and the origin that CORS allows is served', async () => {
@@ -153,7 +155,7 @@ test('a foreign web page is refused, and the origin that CORS allows is served',
 });
 
 test('/version and /health need no token, and health checks share one read', async () => {
-  const { send, node, untilMetric } = await serveEtcd({}, { token: 'secret' });
+  const { send, node, untilMetric } = await serveEtcd({}, { token: 'a-token-of-the-operator' });
   expect((await send('/version')).json).toEqual({ etcdserver: '3.5.30', etcdcluster: '3.5.0' });
   const release = node.hold();
   const checks = [send('/health'), send('/health')];

@@ -253,7 +253,7 @@ test('an unexpected error is logged, and its text stays on the node', async () =
 test('the HTTP token is needed in either field, and refusals are in the audit log', async () => {
   const events: AuditEvent[] = [];
   const audit = { hasWrites: true, lost: 0, record: (event: AuditEvent) => void events.push(event) };
-  let token = 'secret';
+  let token = 'a-token-of-the-operator';
   const node = Object.assign(new FakeNode(), { audit });
   const served = await serveEtcd({}, { token: () => token, streamHeartbeatMs: 10 }, node);
   const { call } = served;
@@ -263,7 +263,7 @@ test('the HTTP token is needed in either field, and refusals are in the audit lo
   const refusal = { call: 'request', outcome: 'ERR_UNAUTHENTICATED', request: 'POST /etcdserverpb.KV/Put' };
   expect(events).toMatchObject([refusal, refusal, { call: 'put', outcome: 'ok', key: 'a', address: '127.0.0.1' }]);
   const stream = await openStream(served, { authorization: `Bearer ${token}` });
-  token = 'rotated';
+  token = 'the-next-token-of-the-operator';
   expect(await stream.outcome).toEqual({
     status: 14,
     message: 'kvorum: the token of this stream is not valid any more',

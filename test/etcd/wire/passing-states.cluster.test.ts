@@ -69,7 +69,7 @@ test('a starting member holds a write until it has a leader, and checks its toke
     if (!hasLeader()) throw new KvorumError('ERR_NO_LEADER', 'planted');
     return {};
   };
-  const { call, untilMetric, untilIdle } = await serveEtcd({ Put }, { token: 'http-token' }, node);
+  const { call, untilMetric, untilIdle } = await serveEtcd({ Put }, { token: 'a-token-of-the-operator' }, node);
   const writes = ['kva1.app', 'wrong', undefined].map((token) => call('Put', PUT, { token, ...HAS_LEADER }));
   expect(await call('Put', PUT, { token: 'kva1.late', 'grpc-timeout': '30m' })).toMatchObject({ status: 4 });
   expect(await call('LeaseKeepAlive', frameHead(0), { token: 'kva1.app' })).toEqual(RESUMED);

@@ -282,14 +282,14 @@ describe('client certificates', needs(program('openssl')), () => {
     expect(await refusal(authority.certFile, {}, agent)).toContain('an agent cannot');
   });
 
-  test('a public HTTPS port warns only if it has neither a token nor client certificates', async () => {
+  test('a public HTTPS port is not ready only if it has neither a token nor client certificates', async () => {
     const authority = new Authority(testDirectory());
     const { certFile, keyFile } = authority.issue('n1');
     const open = { host: '0.0.0.0', port: 0, certFile, keyFile };
-    const warns = async (options: ServeOptions) =>
-      (await serve(options)).lines.some((line) => line.startsWith('HTTPS API'));
-    expect(await warns({ tls: open })).toBe(true);
-    expect(await warns({ tls: open, token: 'sixteen-or-more-characters' })).toBe(false);
-    expect(await warns({ tls: { ...open, clientCaFile: authority.certFile } })).toBe(false);
+    const isClosed = async (options: ServeOptions): Promise<boolean> =>
+      (await serve(options)).node.readiness().checks.some(({ name }) => name === 'callers');
+    expect(await isClosed({ tls: open })).toBe(true);
+    expect(await isClosed({ tls: open, token: 'sixteen-or-more-characters' })).toBe(false);
+    expect(await isClosed({ tls: { ...open, clientCaFile: authority.certFile } })).toBe(false);
   });
 });

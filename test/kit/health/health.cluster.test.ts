@@ -127,6 +127,22 @@ test('the metrics contain those of the kit and of the user', async () => {
   await run(orders.close());
 });
 
+test.for([
+  ['0.0.0.0', undefined, [401, 401, 401]],
+  ['0.0.0.0', 'the-token-of-prometheus', [401, 401, 200]],
+  ['127.0.0.1', 'the-token-of-prometheus', [401, 401, 200]],
+] as const)('at %s with the token %s, only the probes need no token', async ([healthHost, metricsToken, expected]) => {
+  const orders = simService(cluster, 'orders');
+  await run(orders.start({ healthPort: 0, healthHost, metricsToken }));
+  const statuses: number[] = [];
+  for (const authorization of ['', 'Bearer a-wrong-token', 'Bearer the-token-of-prometheus']) {
+    statuses.push((await fetch(`${orders.healthUrl}/metrics`, { headers: { authorization } })).status);
+  }
+  expect(statuses).toEqual(expected);
+  expect(await get(orders, '/healthz')).toMatch(/^200 /u);
+  await run(orders.close());
+});
+
 test('a web page that uses the name of another machine cannot read the metrics', async () => {
   const orders = simService(cluster, 'orders');
   await run(orders.start({ healthPort: 0 }));

@@ -1,6 +1,6 @@
 /** Services with access tokens, in a cluster that enforces its policy. */
 import { DatabaseSync } from 'node:sqlite';
-import { afterEach, expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
@@ -8,6 +8,8 @@ import type { Client } from '../../../src/client/index.ts';
 import type { Attempt } from '../../../src/client/transport/api.ts';
 import { sqlite } from '../../../src/kit/index.ts';
 import { countEvents } from '../../../src/kit/topic/inspection.ts';
+import { needName } from '../../../src/machine/access/needs.ts';
+import { AccessRules, keyOfService, parsePolicy } from '../../../src/machine/access/policy.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
 import type { Caller } from '../../../src/api/access.ts';
@@ -16,17 +18,14 @@ import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
+import { readPage } from '../../support/pages.ts';
 import { kitEnvironment, simService } from '../sim.ts';
 import { orderEvents } from './sqlite-subscriber.ts';
 
 let cluster: SimCluster;
-afterEach(() => cluster.close());
 
-/** As in docs/workflows/running-a-service.md. */
-const PRINCIPALS = {
-  orders: { write: ['orders', 'kit/s/orders/', 'kit/t/orders/'] },
-  billing: { write: ['billing', 'kit/s/billing/', 'kit/t/orders/c/billing/'], read: ['kit/t/orders/'] },
-};
+const SAMPLE = /## Permissions.*?```json\n(.*?)```/su.exec(readPage('docs/workflows/running-a-service.md'))![1]!;
+const POLICY = parsePolicy(JSON.parse(SAMPLE));
 
 class RestrictedTransport extends SimTransport {
   caller: Caller | null = null;
@@ -51,7 +50,8 @@ test.each(['with', 'without'])(
   'services with permissions for their own keys publish and delete events, %s a database',
   async (variant) => {
     cluster = await simCluster({ seed: 61, nodes: 1 });
-    await cluster.run(accessOf(cluster.node('n1').node)!.apply({ enforce: true, principals: PRINCIPALS }));
+    onTestFinished(() => cluster.close());
+    await cluster.run(accessOf(cluster.node('n1').node)!.apply(POLICY));
     const errors: unknown[] = [];
     const connections = [new DatabaseSync(':memory:'), new DatabaseSync(':memory:')];
     const [orders, billing] = await Promise.all(
@@ -79,3 +79,14 @@ test.each(['with', 'without'])(
     for (const connection of connections) connection.close();
   },
 );
+
+test('the policy of the manual grants no name that only begins with that of the service', () => {
+  const rules = new AccessRules({ policy: POLICY, revoked: {} });
+  const reads = (name: string): boolean[] =>
+    [name, keyOfService(name)].map(
+      (key) => rules.missing({ name: 'orders', tokenId: null }, [needName('read', key)]) === null,
+    );
+  expect(reads('orders')).toEqual([true, true]);
+  expect(reads('payments')).toEqual([false, true]);
+  expect([...reads('orders-archive'), ...reads('payments-archive')]).not.toContain(true);
+});

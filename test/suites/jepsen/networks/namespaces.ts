@@ -43,7 +43,8 @@ export async function createNamespaces(count: number): Promise<HostNetwork> {
   const router = await Router.create(start, { program, hosts: count, subnet, mtu: MTU, ownDevice });
   const places = Array.from({ length: count }, (_, host): Place => {
     const [peer = '', http = ''] = [PEER_PORT, HTTP_PORT].map((port) => `${subnet}.${host + 1}:${port}`);
-    return { advertised: peer, listen: peer, http, wrap: router.wrap(host) };
+    // The workloads call without a token, and only this run can reach its namespaces.
+    return { advertised: peer, listen: peer, http, wrap: [...router.wrap(host), 'env', 'KVORUM_HTTP_OPEN=true'] };
   });
   return new NamespaceNetwork(router, places);
 }
