@@ -1,9 +1,9 @@
 /**
  * FinalBackup saves the state of a cluster whose last voter closes, and takes its disk with it.
  *
- * The voter stops appending commands, stores a backup, and marks it as final. A new instance may
- * be catching up meanwhile, and it is better if the cluster lives on there. So the members can
- * change during the upload, and the mark waits for a spare as long as time permits.
+ * The voter stops appending commands, stores a backup, reads it back, and marks it as final. A new
+ * instance may be catching up meanwhile, and it is better if the cluster lives on there. So the
+ * members can change during the upload, and the mark waits for a spare as long as time permits.
  *
  * Invariant: a mark is stored only by a sole voter that has led since its snapshot, has appended
  * no command since, and appends neither commands nor configurations until the mark has ended.
@@ -21,7 +21,7 @@ import { readBack, storeChecksum, write, type Progress } from './store-backup.ts
 
 /** Wait for a spare before writes stop. A spare that has the data takes over in this time. */
 const HANDOVER_MS = 2000;
-/** Time that is left for the mark. The wait for a spare ends then, and so does the verification. */
+/** Time that is left for the mark. The wait for a spare ends then. */
 const MARK_MS = 4000;
 /** Limit on the deletion of older backups after the mark. The next cluster continues it. */
 const CLEAN_UP_MS = 2000;
@@ -47,14 +47,19 @@ export interface FinalBackupOptions extends Omit<AttemptOptions, 'open'> {
 interface WriteStop {
   readonly term: number;
   readonly index: number;
-  backup: (Backup & { readonly revision: number; readonly bytes: number }) | null;
+  backup: StoredBackup | null;
+}
+
+interface StoredBackup extends Backup {
+  readonly revision: number;
+  readonly bytes: number;
+  readonly sha256: string;
+  isReadBack: boolean;
 }
 
 export class FinalBackup implements MemberPart {
   readonly #options: FinalBackupOptions;
   readonly #attempts: RepositoryAttempts | null;
-  /** Resolves when only the time for the mark is left. */
-  readonly #late = Promise.withResolvers<void>();
   /** Time from which the node need not wait. Infinity until the cluster has ended. */
   #overMs = Infinity;
   #closing: { readonly startMs: number; readonly endMs: number } | null = null;
@@ -87,6 +92,9 @@ export class FinalBackup implements MemberPart {
     const late = isSoleVoter(replica) ? 'the time of close() is over' : 'the votes could not be moved to one node';
     const cause = attempts.error === null ? late : messageOf(attempts.error);
     const backup = this.#writeStop?.term === replica.term ? this.#writeStop.backup : null;
+    if (backup?.isReadBack === false) {
+      return `the backup ${backup.name} was uploaded with all writes, but is not marked as final, because it was not read back: ${cause}`;
+    }
     if (backup !== null) return `the backup ${backup.name} has all writes, but may not be marked as final: ${cause}`;
     return `the writes since the last backup, up to revision ${revision}, end with the disks. No final backup was stored: ${cause}`;
   }
@@ -95,7 +103,6 @@ export class FinalBackup implements MemberPart {
     const [attempts, { env, hasSpare, replica }] = [this.#attempts, this.#options];
     const [closing, term] = [this.#closing, replica.leaderTerm];
     if (closing === null || this.#overMs < Infinity || term === null || !isSoleVoter(replica)) return;
-    if (this.#isLate()) this.#late.resolve();
     const awaitsSpare = replica.holdsBack !== 'all' && !this.#isLate() && hasSpare();
     if (awaitsSpare && (attempts === null || env.now() < closing.startMs + HANDOVER_MS)) return;
     // Another leader may have taken writes between two terms of this node.
@@ -105,6 +112,8 @@ export class FinalBackup implements MemberPart {
     const stop = this.#writeStop;
     if (attempts !== null && stop.backup === null) {
       if (replica.machine.appliedIndex >= stop.index) attempts.start((...to) => this.#store(stop, ...to));
+    } else if (stop.backup?.isReadBack === false) {
+      attempts?.start((...to) => this.#verify(stop, ...to));
     } else if (!awaitsSpare) {
       replica.holdsBack = 'all';
       if (attempts === null) this.#overMs = env.now();
@@ -127,24 +136,21 @@ export class FinalBackup implements MemberPart {
     const { sha256, size } = await write(repository, backup.name, taken.file, progress, true).finally(() =>
       taken.close(),
     );
-    await Promise.race([this.#verify(repository, backup.name, sha256, progress), this.#late.promise]);
-    stop.backup = { ...backup, revision: taken.revision, bytes: size };
+    stop.backup = { ...backup, revision: taken.revision, bytes: size, sha256, isReadBack: false };
   }
 
-  /** Rejects only for a damaged file. Any other file stays, since no later backup replaces it. */
-  async #verify(repository: Repository, name: string, sha256: string, progress: Progress): Promise<void> {
-    const step = (): void => {
-      progress.step();
-      if (this.#isLate()) throw new Error('the time of close() is nearly over');
-    };
-    try {
-      await readBack(repository, name, sha256, { ...progress, step });
-      await storeChecksum(repository, name, sha256, progress);
-    } catch (error) {
-      if (reasonOf(error) !== 'damaged') return this.#options.warn(`final backup not verified: ${messageOf(error)}`);
-      await repository.delete(name).catch(progress.warn);
+  /** A damaged file is replaced. Any other file stays, because it may be the only complete copy. */
+  async #verify(stop: WriteStop, repository: Repository, progress: Progress): Promise<void> {
+    const backup = stop.backup!;
+    await readBack(repository, backup.name, backup.sha256, progress).catch(async (error: unknown) => {
+      if (reasonOf(error) === 'damaged') {
+        stop.backup = null;
+        await repository.delete(backup.name).catch(progress.warn);
+      }
       throw error;
-    }
+    });
+    await storeChecksum(repository, backup.name, backup.sha256, progress);
+    backup.isReadBack = true;
   }
 
   async #mark({ backup, index }: WriteStop, repository: Repository, progress: Progress): Promise<void> {

@@ -93,12 +93,35 @@ test('a spare that never catches up leaves time for the final backup', async () 
   expect(await resume(world)).toBe(true);
 });
 
-test('a slow upload is marked without its verification', async () => {
+test('a slow upload is marked once it has been read back', async () => {
   const [world, last] = await soleInstance();
   const { bucket } = world;
   bucket.delayMs = (name) => (name.endsWith('.kvorum') && !bucket.files.has(name) ? 17_000 : 20);
   await world.cluster.run(world.close(last));
-  expect([bucket.files.has(`${backupsOf(world).at(-1)![0]}.sha256`), await resume(world)]).toEqual([false, true]);
+  expect([bucket.files.has(`${backupsOf(world).at(-1)![0]}.sha256`), await resume(world)]).toEqual([true, true]);
+});
+
+test('a backup that cannot be read back stays, but is not marked as final', async () => {
+  const [world, last] = await soleInstance();
+  const { bucket } = world;
+  bucket.delayMs = (name) => (name.endsWith('.kvorum') && bucket.files.has(name) ? 60_000 : 20);
+  await world.cluster.run(world.close(last));
+  expect([backupsOf(world).length, bucket.isFinal]).toEqual([2, false]);
+  expect(world.lines).toContainEqual(expect.stringContaining('is not marked as final, because it was not read back'));
+});
+
+test('a backup that is read back with other bytes is stored again', async () => {
+  const [world, last] = await soleInstance();
+  const { bucket } = world;
+  const damaged = Buffer.from('damaged');
+  bucket.delayMs = (name) => {
+    if (!name.endsWith('.kvorum') || !bucket.files.has(name)) return 20;
+    bucket.files.set(name, damaged);
+    bucket.delayMs = () => 20;
+    return 20;
+  };
+  await world.cluster.run(world.close(last));
+  expect([backupsOf(world).some(([, file]) => file === damaged), await resume(world)]).toEqual([false, true]);
 });
 
 test('a short outage of the bucket only delays the final backup', async () => {
