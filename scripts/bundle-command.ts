@@ -20,6 +20,8 @@ const root = join(import.meta.dirname, '..');
  * dependencies, because some package managers hide the others from Kvorum.
  */
 const NATIVE = ['classic-level', 'msgpackr'];
+/** Only a bucket needs these large packages, and each of the two bundles would have a copy. */
+const AWS_SDK = /^@(?:aws-sdk|smithy)\//u;
 
 const folder = process.argv[2] ?? join(root, 'dist', 'cmd');
 const START = join(root, 'cmd', 'commands', 'start.ts');
@@ -34,7 +36,7 @@ const COMMAND_BASE = /[\\/]cmd[\\/](?:program|requests[\\/]client)\.ts$/u;
 
 const common = {
   platform: 'node',
-  external: NATIVE,
+  external: [...NATIVE, AWS_SDK],
   // The main file of this package loads its parts in a way that no bundler follows.
   resolve: { alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
   tsconfig: false,

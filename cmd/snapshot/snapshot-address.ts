@@ -47,13 +47,13 @@ type Place = { readonly file: string } | { readonly repository: Repository; read
 async function placeOf(given: string, config: string | undefined): Promise<Place> {
   if (hasScheme(given)) {
     const { bucket, key } = parseBucketAddress(given);
-    const { BucketRepository } = await import('../../src/node/backup/repository/bucket-repository.ts');
-    const variables = (await import('./bucket-variables.ts')).bucketVariables(bucket, config, process.env);
+    // The AWS SDK reads only the variables of the process.
+    Object.assign(process.env, (await import('./bucket-variables.ts')).bucketVariables(bucket, config, process.env));
     const isObject = key.endsWith('.kvorum') && !given.trim().endsWith('/');
-    if (!isObject) return { repository: new BucketRepository({ bucket, key }, variables), name: null };
+    if (!isObject) return { repository: await openRepository({ bucket, key }), name: null };
     const cut = key.lastIndexOf('/');
     return {
-      repository: new BucketRepository({ bucket, key: key.slice(0, Math.max(0, cut)) }, variables),
+      repository: await openRepository({ bucket, key: key.slice(0, Math.max(0, cut)) }),
       name: key.slice(cut + 1),
     };
   }

@@ -51,11 +51,10 @@ test('commands get the variables beside their config, unless the caller has chos
   const config = path.join(testDirectory(), 'kvorum.json');
   writeFileSync(config, '{"backupTo": "s3://ours/a"}');
   expect(bucketVariables('ours', config, {})).toEqual({});
-  writeFileSync(path.join(config, '../kvorum.env'), 'export AWS_ACCESS_KEY_ID=a$b\nAWS_REGION=x');
+  writeFileSync(path.join(config, '../kvorum.env'), 'export AWS_ACCESS_KEY_ID=a$b\nAWS_REGION=x\nKVORUM_QUOTA=1GiB');
   expect(bucketVariables('offsite', config, {})).toEqual({});
   expect(bucketVariables('ours', config, { AWS_REGION: 'y', AWS_ACCESS_KEY_ID: '' })).toEqual({
     AWS_ACCESS_KEY_ID: 'a$b',
-    AWS_REGION: 'y',
   });
-  expect(bucketVariables('ours', config, { AWS_PROFILE: 'mine' })).toEqual({ AWS_PROFILE: 'mine' });
+  expect(bucketVariables('ours', config, { AWS_PROFILE: 'mine' })).toEqual({});
 });

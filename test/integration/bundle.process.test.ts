@@ -76,10 +76,10 @@ test('a command over plain HTTP loads neither undici nor HTTP/2', () => {
   expect(stdout).not.toMatch(/undici|http2/u);
 });
 
-test('the library loads no part of the HTTP API before a node needs it', () => {
+test('the library loads no part of the HTTP API or of the AWS SDK before a node needs it', () => {
   const library = pathToFileURL(join(root, 'src', 'index.ts')).href;
   execFileSync(process.execPath, ['--import', pathToFileURL(hook).href, '--import', library, '--eval', '']);
-  expect(takeLoaded().filter((name) => /\/(?:src\/http|fastify|typebox)\//u.test(name))).toEqual([]);
+  expect(takeLoaded().filter((name) => /\/(?:src\/http|fastify|typebox|@aws-sdk|@smithy)\//u.test(name))).toEqual([]);
 });
 
 /** Runs `kvorum start` until it is ready, calls `use` with its URL, and stops it. */
@@ -110,6 +110,7 @@ test("`kvorum start` loads few modules and bytes, and etcd's API at its first re
   await withNode([...flags, 'start', '--config', config], {}, async (url) => {
     const modules = takeLoaded();
     expect(modules.length).toBeLessThan(60);
+    expect(modules.join()).not.toContain('@aws-sdk');
     expect(modules.filter((name) => name.includes('/dist/cmd/node/'))).toEqual([]);
     expect(statSync(join(folder, 'dist', 'cmd', 'node', 'start.cjs')).size).toBeLessThan(3.75 * 2 ** 20);
 

@@ -7,8 +7,8 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 
 import type { FindingSource } from '../../../src/api/findings.ts';
 import { startNode, type NodeOptions } from '../../../src/index.ts';
-import { BucketClient } from '../../../src/node/backup/repository/bucket-client.ts';
-import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repository/bucket-repository.ts';
+import { BucketRepository } from '../../../src/node/backup/repository/bucket-repository.ts';
+import { PART_BYTES } from '../../../src/node/backup/repository/bucket-upload.ts';
 import { listBackups } from '../../../src/node/backup/repository/catalog.ts';
 import { storeBackup, write } from '../../../src/node/backup/store-backup.ts';
 import { resolveOptions } from '../../../src/node/options/options.ts';
@@ -21,10 +21,15 @@ const QUIET = { step() {}, warn() {} };
 
 let bucket: FakeBucket;
 beforeEach(async () => void (bucket = await FakeBucket.start()));
-afterEach(() => bucket.close());
+afterEach(async () => {
+  vi.unstubAllEnvs();
+  await bucket.close();
+});
 
-const open = (variables = bucket.variables, timeLeftMs?: () => number): BucketRepository =>
-  new BucketRepository({ bucket: 'bb', key: 'p' }, variables, undefined, timeLeftMs);
+function open(variables = bucket.variables, timeLeftMs?: () => number): BucketRepository {
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+  return new BucketRepository({ bucket: 'bb', key: 'p' }, undefined, timeLeftMs);
+}
 
 async function* fileOf(...parts: readonly Buffer[]): AsyncGenerator<Buffer> {
   yield* parts;
@@ -81,10 +86,31 @@ describe('a bucket', () => {
     expect([result.status === 'fulfilled', isWhole, bucket.uploads.size]).toEqual([isStored, isStored || undefined, 0]);
   });
 
+  test.for(
+    ['', '<?xml version="1.0" encoding="UTF-8"?>\n  ', '<html>Sign in</html>'].flatMap((body) =>
+      [1, PART_BYTES + 1].map((bytes) => ({ body, bytes })),
+    ),
+  )('an upload whose end gets 200 without a result is not stored: %j', async ({ body, bytes }) => {
+    bucket.intercept = ({ method, url }, response) => {
+      const isEnd = bytes === 1 ? method === 'PUT' : method === 'POST' && url.searchParams.has('uploadId');
+      return isEnd && Boolean(response.end(body));
+    };
+    await expect(write(open(), 'a', fileOf(Buffer.alloc(bytes)), QUIET)).rejects.toThrow('cannot store s3://bb/p/a');
+    expect(bucket.uploads.size).toBe(0);
+  });
+
+  test('an abort ends a request that hangs', async () => {
+    const controller = new AbortController();
+    bucket.intercept = () => (controller.abort(), true);
+    open();
+    const listing = listBackups(new BucketRepository({ bucket: 'bb', key: 'p' }, controller.signal));
+    await expect(listing).rejects.toThrow('aborted');
+  });
+
   test('before a deadline, a silent request is repeated, and the repetition may take longer', async () => {
     let requests = 0;
     bucket.intercept = (_, response) => {
-      if (++requests > 1) setTimeout(() => response.end(), 1200);
+      if (++requests > 1) setTimeout(() => response.setHeader('etag', '"tag"').end(), 1200);
       return true;
     };
     await write(
@@ -116,12 +142,12 @@ describe('a bucket', () => {
     expect((await buffer(open().read('a'))).equals(content)).toBe(true);
   });
 
-  test('a machine whose clock is a day off signs with the time of the server, and in its region', async () => {
+  test('a machine whose clock is a day off signs with the time of the server', async () => {
     const serverTime = new Date(Date.now() + 86_400_000);
-    const scope = `${serverTime.toISOString().slice(0, 10).replaceAll('-', '')}/eu-west-1/s3`;
+    const scope = `${serverTime.toISOString().slice(0, 10).replaceAll('-', '')}/us-east-1/s3`;
     bucket.intercept = ({ headers }, response) => {
       if (headers.authorization!.includes(scope)) return false;
-      response.setHeader('date', serverTime.toUTCString()).setHeader('x-amz-bucket-region', 'eu-west-1');
+      response.setHeader('date', serverTime.toUTCString());
       refuse(response, 403, 'RequestTimeTooSkewed');
       return true;
     };
@@ -133,18 +159,23 @@ describe('a bucket', () => {
     await expect(listBackups(open())).rejects.toThrow('is not S3');
   });
 
-  test.each([
-    ['plain', 'eu-west-1', 'https://plain.s3.eu-west-1.amazonaws.com/a%20b/c'],
-    ['with.dot', 'cn-north-1', 'https://s3.cn-north-1.amazonaws.com.cn/with.dot/a%20b/c'],
-  ])('without an endpoint, the bucket %s in %s has its usual URL', (name, region, url) => {
-    // This sends no request.
-    const client = new BucketClient(name, { AWS_REGION: region, AWS_EC2_METADATA_DISABLED: 'true' }, undefined);
-    expect(client.urlOf({ key: 'a b/c' }).href).toBe(url);
+  test('a bucket in another region is found', async () => {
+    bucket.intercept = ({ headers }, response) => {
+      if (headers.authorization!.includes('/eu-west-1/s3')) return false;
+      refuse(response.setHeader('x-amz-bucket-region', 'eu-west-1'), 301, 'PermanentRedirect');
+      return true;
+    };
+    expect(await listBackups(open())).toEqual([]);
   });
 });
 
 describe('credentials', () => {
-  const ROLE = { AccessKeyId: 'ROLEKEY', SecretAccessKey: 'role-secret', Token: 'role-token' };
+  const ROLE = {
+    AccessKeyId: 'ROLEKEY',
+    SecretAccessKey: 'role-secret',
+    Token: 'role-token',
+    Expiration: '2100-01-01T00:00:00Z',
+  };
 
   /** Returns variables without credentials, and a file with this text. */
   function withFile(text: string): { readonly base: Record<string, string>; readonly file: string } {
@@ -162,29 +193,33 @@ describe('credentials', () => {
     const signed: string[] = [];
     bucket.intercept = (request, response) => {
       const { headers, url } = request;
-      if (url.pathname === '/bb')
+      if (url.pathname.startsWith('/bb'))
         return signed.push(`${headers.authorization} ${String(headers['x-amz-security-token'])}`) < 0;
       const text = answer(request);
-      response.writeHead(text === false ? 403 : 200).end(text || '');
+      response.writeHead(text === false ? 403 : text.includes('<Error>') ? 400 : 200).end(text || '');
       return true;
     };
     await listBackups(open(variables));
     expect(signed).toEqual([expect.stringMatching(/Credential=ROLEKEY\/.* role-token$/u)]);
   }
 
-  test('of a web identity', async () => {
-    const { base, file } = withFile('jwt\n');
+  test('of a web identity, after a transient error of STS', async () => {
+    const { base, file } = withFile('jwt');
+    let calls = 0;
     const variables = { ...base, AWS_WEB_IDENTITY_TOKEN_FILE: file, AWS_ROLE_ARN: 'arn:role' };
     await expectRole(variables, ({ body }) => {
+      if (++calls === 1) return '<ErrorResponse><Error><Code>IDPCommunicationError</Code></Error></ErrorResponse>';
       const form = new URLSearchParams(body.toString());
       const keys = '<AccessKeyId>ROLEKEY</AccessKeyId><SecretAccessKey>s</SecretAccessKey>';
       const isRight = form.get('WebIdentityToken') === 'jwt' && form.get('RoleArn') === 'arn:role';
-      return isRight && `<Credentials>${keys}<SessionToken>role-token</SessionToken></Credentials>`;
+      const credentials = `<Credentials>${keys}<SessionToken>role-token</SessionToken></Credentials>`;
+      const name = 'AssumeRoleWithWebIdentity';
+      return isRight && `<${name}Response><${name}Result>${credentials}</${name}Result></${name}Response>`;
     });
   });
 
   test('of a container', async () => {
-    const { base, file } = withFile('pod-token\n');
+    const { base, file } = withFile('pod-token');
     const source = {
       AWS_CONTAINER_CREDENTIALS_FULL_URI: `${bucket.url}/v1`,
       AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: file,
@@ -207,16 +242,32 @@ describe('credentials', () => {
   test('of a profile, with comments, as Notepad saves it', async () => {
     const lines = ['\uFEFF[default]', 'aws_access_key_id=OTHER', '[ops]', 'aws_access_key_id = ROLEKEY # of May'];
     const { base, file } = withFile(
-      [...lines, 'AWS_SECRET_ACCESS_KEY=s', 'aws_session_token="role-token"\t; old'].join('\r\n'),
+      [...lines, 'aws_secret_access_key=s', 'aws_session_token="role-token"\t; old'].join('\r\n'),
     );
     await expectRole({ ...base, AWS_SHARED_CREDENTIALS_FILE: file, AWS_PROFILE: 'ops' }, () => false);
   });
 
+  test('of variables with quotes and line breaks', async () => {
+    const keys = { AWS_ACCESS_KEY_ID: '"ROLEKEY"', AWS_SECRET_ACCESS_KEY: 's', AWS_SESSION_TOKEN: 'role-token\n' };
+    await expectRole({ ...withFile('').base, ...keys }, () => false);
+  });
+
+  test('of a credentials file that has changed since the last backup', async () => {
+    const { base, file } = withFile('[default]\naws_access_key_id=OLD\naws_secret_access_key=s');
+    const variables = { ...base, AWS_SHARED_CREDENTIALS_FILE: file };
+    await listBackups(open(variables));
+    writeFileSync(file, '[default]\naws_access_key_id=ROLEKEY\naws_secret_access_key=s\naws_session_token=role-token');
+    await expectRole(variables, () => false);
+  });
+
   test.each([
-    [{}, 'there are no credentials'],
-    [{ AWS_SECRET_ACCESS_KEY: 'hidden' }, 'a key is missing'],
-    [{ AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 'b', AWS_SESSION_TOKEN: 'hidden\nhidden' }, 'malformed'],
-    [{ AWS_CONTAINER_CREDENTIALS_FULL_URI: 'URL' }, 'not JSON'],
+    [{}, 'cannot get credentials'],
+    [{ AWS_SECRET_ACCESS_KEY: 'hidden' }, 'cannot get credentials'],
+    [
+      { AWS_ACCESS_KEY_ID: 'KEY', AWS_SECRET_ACCESS_KEY: 'SECRET', AWS_SESSION_TOKEN: 'hidden\nhidden' },
+      'Invalid character',
+    ],
+    [{ AWS_CONTAINER_CREDENTIALS_FULL_URI: 'URL' }, 'malformed'],
     [{ AWS_ENDPOINT_URL: 'http://key:hidden@127.0.0.1:1' }, 'without user and password'],
   ])('%j is refused, and not shown', async (given, message) => {
     bucket.intercept = (_, response) => Boolean(response.end('hidden'));
@@ -249,7 +300,6 @@ test.each([
 test('a store that refuses or hangs raises the alert with its reason, costs no write, and shows no key', async () => {
   const variables = { ...bucket.variables, AWS_SESSION_TOKEN: 'session-token' };
   for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
-  onTestFinished(() => void vi.unstubAllEnvs());
   bucket.intercept = ({ method, headers }, response) => {
     if (method === 'PUT') refuse(response, 507, 'Full', `${JSON.stringify(headers)} ${KEYS.secretAccessKey}`);
     return method === 'PUT';
@@ -264,7 +314,9 @@ test('a store that refuses or hangs raises the alert with its reason, costs no w
   const alert = 'kvorum_finding{alert="KvorumBackupTooOld",subject="full"} 1';
   await until(async () => (await metrics()).includes(alert), { timeoutMs: 20_000, what: 'the alert' });
   const shown = [...lines, await metrics(), JSON.stringify(await (node as unknown as FindingSource).findings())].join();
-  expect(shown).toMatch(/backup failed: PUT s3:\/\/bb\/p\/000001-.* 507 Full[^]*the folder or bucket is full/u);
+  expect(shown).toMatch(
+    /backup failed: cannot store s3:\/\/bb\/p\/000001-.* 507 Full[^]*the folder or bucket is full/u,
+  );
   for (const secret of [...Object.values(KEYS), 'session-token']) expect(shown).not.toContain(secret);
 
   const held = Promise.withResolvers<() => void>();

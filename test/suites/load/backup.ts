@@ -14,7 +14,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
 import { bytes, connect } from '../../../src/client/index.ts';
-import { BucketRepository, PART_BYTES } from '../../../src/node/backup/repository/bucket-repository.ts';
+import { BucketRepository } from '../../../src/node/backup/repository/bucket-repository.ts';
+import { PART_BYTES } from '../../../src/node/backup/repository/bucket-upload.ts';
 import { Cluster } from '../../support/processes/node-cluster.ts';
 import { until } from '../../../src/lab/until.ts';
 import { spawnBound } from '../../support/processes/bound-child.ts';
@@ -83,7 +84,8 @@ const fill = async (): Promise<void> => {
 await Promise.all(Array.from({ length: 4 }, fill));
 await member.stop();
 
-const repository = new BucketRepository({ bucket: s3.bucket, key: PREFIX }, s3.variables);
+Object.assign(process.env, s3.variables);
+const repository = new BucketRepository({ bucket: s3.bucket, key: PREFIX });
 const nameOf = (number: number): string => `00000${number}-20260101T000000Z-${clusterId}.kvorum`;
 for (const name of ['notes.txt', nameOf(1)]) await (await repository.create(name)).finish();
 await (await repository.create(nameOf(2))).write(Buffer.alloc(PART_BYTES + 1));

@@ -75,7 +75,10 @@ export class FakeBucket {
       if (parts === undefined) return refuse(response, 404, 'NoSuchUpload');
       if (method === 'PUT') parts[Number(query.get('partNumber')) - 1] = body;
       else this.uploads.delete(id);
-      if (method === 'POST') this.objects.set(key, Buffer.concat(parts));
+      if (method === 'POST') {
+        this.objects.set(key, Buffer.concat(parts));
+        return void response.end('<CompleteMultipartUploadResult><ETag>"tag"</ETag></CompleteMultipartUploadResult>');
+      }
     } else if (method === 'PUT') this.objects.set(key, body);
     else if (method === 'DELETE') this.objects.delete(key);
     else {
@@ -92,7 +95,7 @@ export class FakeBucket {
     const keys = [...this.objects.keys()].filter((key) => key.startsWith(query.get('prefix')!) && key > after).sort();
     const page = keys.slice(0, PAGE).map((key) => `<Contents><Key>${key}</Key></Contents>`);
     const next = `<IsTruncated>true</IsTruncated><NextContinuationToken>${keys[PAGE - 1]}</NextContinuationToken>`;
-    return `<ListBucketResult>${page.join('')}${keys.length > PAGE ? next : ''}</ListBucketResult>`;
+    return `<ListBucketResult>${page.join('')}${keys.length > PAGE ? next : '<IsTruncated>false</IsTruncated>'}</ListBucketResult>`;
   }
 
   #listUploads(): string {

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-import { BucketClient, payloadOf } from '../../../src/node/backup/repository/bucket-client.ts';
-import { BucketRepository } from '../../../src/node/backup/repository/bucket-repository.ts';
+import { S3 } from '@aws-sdk/client-s3';
+
 import { until } from '../../../src/lab/until.ts';
 import { findProgram } from '../installed.ts';
 import type { Probed } from '../needs.ts';
@@ -62,13 +62,18 @@ export async function startSeaweed(secretKey: string = KEYS.secretAccessKey): Pr
   };
   const bucket = 'backups';
   const variables = { ...variablesFor(`http://127.0.0.1:${ports[0]}`), AWS_SECRET_ACCESS_KEY: secretKey };
-  const client = new BucketClient(bucket, variables, undefined);
+  const client = new S3({
+    endpoint: `http://127.0.0.1:${ports[0]}`,
+    region: 'us-east-1',
+    credentials: { accessKeyId: KEYS.accessKeyId, secretAccessKey: secretKey },
+    requestHandler: { httpAgent: { keepAlive: false } },
+  });
   let hasBucket = false;
   const takesObjects = async (): Promise<boolean> => {
-    if (!hasBucket) await client.call({ method: 'PUT', key: '' });
+    if (!hasBucket) await client.createBucket({ Bucket: bucket });
     hasBucket = true;
-    await client.call({ method: 'PUT', key: 'probe', payload: payloadOf('probe') });
-    await client.call({ method: 'DELETE', key: 'probe' });
+    await client.putObject({ Bucket: bucket, Key: 'probe', Body: 'probe' });
+    await client.deleteObject({ Bucket: bucket, Key: 'probe' });
     return true;
   };
   try {
@@ -80,9 +85,8 @@ export async function startSeaweed(secretKey: string = KEYS.secretAccessKey): Pr
     throw new Error(`SeaweedFS did not start:\n${log}`, { cause });
   }
   const list = async (key: string): Promise<string[]> => {
-    const names: string[] = [];
-    for await (const name of new BucketRepository({ bucket, key }, variables).list()) names.push(name);
-    return names;
+    const { Contents = [] } = await client.listObjectsV2({ Bucket: bucket, Prefix: `${key}/` });
+    return Contents.map(({ Key }) => Key!.slice(key.length + 1));
   };
   return { bucket, variables, list, stop };
 }

@@ -1,4 +1,4 @@
-/** Opens a repository. The code for S3 is loaded only for a bucket. */
+/** Opens a repository. The AWS SDK is loaded only for a bucket. */
 import type { BucketAddress } from '../../options/backup-options.ts';
 import type { Repository } from './repository.ts';
 
@@ -14,5 +14,5 @@ export async function openRepository(
   timeLeftMs?: () => number,
 ): Promise<Repository> {
   if (typeof at === 'string') return new (await import('./folder-repository.ts')).FolderRepository(at, dataDir);
-  return new (await import('./bucket-repository.ts')).BucketRepository(at, process.env, signal, timeLeftMs);
+  return new (await import('./bucket-repository.ts')).BucketRepository(at, signal, timeLeftMs);
 }
