@@ -65,7 +65,6 @@ export default defineConfig(({ mode }) => {
   return {
     test: {
       globalSetup: 'test/support/global-setup.ts',
-      setupFiles: 'test/support/own-options.ts',
       reporters: [...configDefaults.reporters, new SkipReporter(), new DurationRecorder()],
       sequence: { sequencer: DurationSequencer },
       env: SIZES[mode] ?? {},

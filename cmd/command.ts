@@ -22,8 +22,6 @@ export interface Invocation<O extends Options> {
   /** Source and text of each option that was given by flag, environment or file, by key. */
   readonly given: ReadonlyMap<string, string>;
   readonly overridden: Resolved<O>['overridden'];
-  /** Already printed, unless the command is a node. */
-  readonly warnings: Resolved<O>['warnings'];
   /** Command line after `--`, if the command takes one. */
   readonly command: readonly string[];
   readonly knownKeys: ReadonlySet<string>;
@@ -162,16 +160,13 @@ export function buildCommand<O extends Options>(
         knownKeys: context.knownKeys,
         workingDirectory: context.workingDirectory,
       });
-      // A node writes them to its log.
-      if (declaration.isNode !== true) printWarnings(resolved);
-      warnOfCells(resolved, context);
+      refuseCells(resolved, context);
       await warnOfAdminToken(resolved);
       process.exitCode = await declaration.run({
         args: args.filter((arg) => arg !== undefined),
         values: resolved.values,
         given: resolved.given,
         overridden: resolved.overridden,
-        warnings: resolved.warnings,
         command: words,
         knownKeys: context.knownKeys,
         saveCodeCache: context.saveCodeCache,
@@ -194,18 +189,12 @@ export function buildCommand<O extends Options>(
   return command;
 }
 
-/** With `--output json`, a script may parse the standard error as a problem document. */
-function printWarnings({ values, warnings }: Resolved<Options>): void {
-  if (values['output'] !== 'json') for (const warning of warnings) console.error(`kvorum: warning: ${warning}`);
-}
-
-/** Warns if a command for one cluster calls the default endpoints, although there are cells. */
-function warnOfCells({ values, given }: Resolved<Options>, { environment }: Context): void {
-  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints') || values['output'] === 'json') return;
+/** Refuses a command that would call the default endpoints, although there are cells. */
+function refuseCells({ values, given }: Resolved<Options>, { environment }: Context): void {
+  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints')) return;
   if (readVariable(environment, 'KVORUM_CELLS') === undefined) return;
-  console.error(
-    'kvorum: warning: this command ignores KVORUM_CELLS and calls the default endpoints. ' +
-      'Choose a cell with --endpoints "$(kvorum cells of NAME)"',
+  throw new UsageError(
+    'KVORUM_CELLS is set, but this command calls only one cluster: choose a cell with --endpoints "$(kvorum cells of NAME)"',
   );
 }
 

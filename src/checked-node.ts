@@ -1,27 +1,55 @@
 /**
- * Gives the owner of an embedded node a view of it whose calls warn of unknown options, and share
- * no bytes with the node. The HTTP API, etcd's API and the clients of the node call the node
- * itself, so they pay nothing for it.
+ * Gives the owner of an embedded node a view of it whose calls refuse the same options and ranges
+ * as those of a client, and share no bytes with the node. The HTTP API, etcd's API and the clients
+ * of the node call the node itself, so they pay nothing for it.
  */
 import type { Watch, WatchBatch } from './api/coordination.ts';
 import { DIRECT_CALLS, GROUP_CALLS, GROUPS, type CallSpec } from './api/call-table.ts';
 import type { KvorumNode } from './api/kvorum-node.ts';
 import { throwWithOwnBytes, withOwnBytes } from './api/own-bytes.ts';
-import { withCheck, type OptionNames } from './client/calls/unknown-options.ts';
+import { checkCursorHasRange, deletedSpan, type DeletedRange } from './client/bytes.ts';
+import { checkNames, GUARD, withCheck, type CallRow, type OptionNames } from './client/calls/unknown-options.ts';
 import { OPTIONS } from './node/remote/arguments.ts';
 
 interface CheckedCall {
   /** Position of the options, and their names. */
-  readonly options: Parameters<typeof withCheck>[2];
+  readonly options: CallRow;
   readonly hasBytes?: true | undefined;
 }
 
 type Calls = Readonly<Record<string, CheckedCall>>;
 
+const GUARDS = new Set(['condition', 'prefix', 'key']);
+
+/** Further checks of the arguments of a call. They may replace an argument. */
+const PREPARATIONS: Readonly<Record<string, (args: unknown[]) => void>> = {
+  'node.list': ([options]) => checkCursorHasRange(options ?? {}),
+  'node.deleteRange': (args) => {
+    const range = args[0] as DeletedRange;
+    checkNames('node.deleteRange', range, { prefix: 1, start: 1, end: 1, all: 1 });
+    const span = deletedSpan(range);
+    // The binary protocol has no `all`.
+    if ('all' in range) args[0] = span;
+  },
+  'node.txn': ([given]) => {
+    const request = given as Parameters<KvorumNode['txn']>[0];
+    checkNames('node.txn', request, { if: GUARD, then: 1, else: 1 });
+    for (const step of [request.then, request.else].flat()) {
+      if (step && 'delete' in step && !('key' in step.delete)) deletedSpan(step.delete);
+    }
+  },
+};
+
 function callsOf(specs: Readonly<Record<string, CallSpec>>): Calls {
   const rows = Object.entries(specs).map(([method, { takes, options, hasBytes }]) => {
     const names = ['timeoutMs', 'signal', ...Object.keys(OPTIONS[options])];
-    return [method, { options: [takes.length, Object.fromEntries(names.map((name) => [name, 1]))], hasBytes }];
+    return [
+      method,
+      {
+        options: [takes.length, Object.fromEntries(names.map((name) => [name, GUARDS.has(name) ? GUARD : 1]))],
+        hasBytes,
+      },
+    ];
   });
   return Object.fromEntries(rows) as Calls;
 }
@@ -88,7 +116,9 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
     if (name === String(Symbol.asyncDispose)) return () => method();
     if (!Object.hasOwn(calls, name)) return method;
     const { options, hasBytes } = calls[name]!;
-    return withCheck(`${path}.${name}`, hasBytes === true ? withCopies(name, method, options[0]) : method, options);
+    const call = `${path}.${name}`;
+    const copying = hasBytes === true ? withCopies(name, method, options[0]) : method;
+    return withCheck(call, copying, options, PREPARATIONS[call]);
   };
   return new Proxy(target, {
     get: (_, key) => {

@@ -129,7 +129,7 @@ async function deleteInParts(values: Values<typeof OPTIONS>, given: ReadonlyMap<
     const signals = new Signals();
     signals.setHandler(() => void client.close().catch(() => undefined));
     try {
-      const result = await client.deleteRange({ prefix }, { inParts: true, once });
+      const result = await client.deleteRange(values.all ? { all: true } : { prefix }, { inParts: true, once });
       await printAnswer(values, result, `deleted ${result.deleted}\n`);
       if (result.deleted > 0) await printHint(result.startRevision);
       return EXIT.ok;

@@ -58,22 +58,23 @@ export const importKeys: CommandDeclaration<typeof OPTIONS> = {
     const { byteKeyOf } = await import('../parsing/stored-key.ts');
     const { withClient } = await import('../requests/cluster-client.ts');
     const { checkLargestValue, kindOf, planImport, readKeyFile, writePlan } = await import('../transfer/import-run.ts');
-    const { ADD_FLAGS } = await import('../transfer/key-file.ts');
     const prefixOf = (written: string): string => (written === '' ? '' : byteKeyOf(written, values.keyEncoding));
     const prefixes = { prefix: prefixOf(values.prefix), to: prefixOf(values.to ?? values.prefix) };
     const progress = values.output === 'text' ? progressLines() : () => undefined;
     const file = await readKeyFile(name);
     if (file.flagged > 0) console.error(`kvorum: warning: ${file.flagged} keys of the file lose their flags of Consul`);
-    if (file.mayBePlainText)
-      console.error(`kvorum: warning: the values are read as base64, but may be plain text. ${ADD_FLAGS}`);
     return await withClient(values, async (client) => {
       // Wrong endpoints should fail as soon as with other commands.
       await client.cluster({ timeout: given.has('timeout') ? values.timeout : CLIENT_OPTIONS.timeout.fallback });
       const plan = await planImport(client, file, prefixes, progress);
       // The kit has its keys below the scope of its client. Others may use such names too.
       const ofKit = plan.changes.find(({ key }) => /\/kit\/[st]\//u.test(key));
-      if (ofKit)
-        console.error(`kvorum: warning: if ${showKey(ofKit.key)} is a key of the kit, its steps may run again`);
+      if (ofKit) {
+        throw new UsageError(
+          `${showKey(ofKit.key)} looks like a key of the kit, whose steps would run again: ` +
+            'remove such keys from the file, or import the other keys with --prefix',
+        );
+      }
       await checkLargestValue(client, plan).catch((error: unknown) => {
         if (!values.dryRun || !KvorumError.is(error, 'ERR_FORBIDDEN')) throw error;
         console.error(`kvorum: warning: the sizes of the values are not checked: ${error.message}`);

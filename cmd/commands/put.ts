@@ -172,8 +172,8 @@ export async function readValue(value: string | undefined, file: string | undefi
     }
   }
   const input = await readStandardInput('the value', MAX_INPUT_BYTES);
-  // In cron, `kvorum put KEY $UNSET` reads no bytes. A script may mean that, so it is no error.
+  // In cron, `kvorum put KEY $UNSET` reads no bytes, and so does a pipe whose first command fails.
   if (input.length === 0)
-    console.error('kvorum: warning: standard input is empty, and so is the value; if you mean that, give ""');
+    throw new UsageError('standard input is empty; to store an empty value, give "" as the value');
   return input;
 }

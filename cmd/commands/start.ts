@@ -219,7 +219,7 @@ const OPTIONS = {
   keepHistory: option({
     flags: '--keep-history <duration>',
     description: 'how long old versions are kept; 0 for no limit by time',
-    parse: duration(0, 365 * 86_400_000, { unit: 'h', leastMs: 10_000 }),
+    parse: duration(0, 365 * 86_400_000),
     fallback: undefined,
     shown: '24h',
     group: STORE,
@@ -292,7 +292,7 @@ function limit(flags: string, what: string, shown: string, min: number, max: num
 }
 
 function timing(flags: string, what: string, shown: string, min: number, max: number) {
-  const parse = duration(min, max, { unit: 's', leastMs: 0 });
+  const parse = duration(min, max);
   return option({ flags, description: what, parse, fallback: undefined, shown, group: TIMING });
 }
 
@@ -340,7 +340,7 @@ second is ignored too, because a Ctrl-C often arrives twice.`,
 };
 
 async function runNode(invocation: Invocation<typeof OPTIONS>): Promise<ExitCode> {
-  const { values, given, overridden, warnings, saveCodeCache } = invocation;
+  const { values, given, overridden, saveCodeCache } = invocation;
   const options = nodeOptions(values);
   limitYoungGeneration();
   tolerateFullHeap();
@@ -354,7 +354,6 @@ async function runNode(invocation: Invocation<typeof OPTIONS>): Promise<ExitCode
   const format = values.logFormat ?? (process.stderr.isTTY ? 'text' : 'json');
   const nodeLogger = createLogger({ level: values.logLevel, format });
   const logger = nodeLogger.child({ node: options.name });
-  for (const warning of warnings) logger.warn({}, warning);
   for (const { key, shown } of overridden) logger.warn({}, `option ignored: ${given.get(key)} overrides ${shown}`);
   for (const [key, variable] of Object.entries({ secretFile: 'KVORUM_SECRET', httpTokenFile: 'KVORUM_HTTP_TOKEN' })) {
     if (!given.has(key) || readVariable(process.env, variable) === undefined) continue;

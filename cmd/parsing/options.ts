@@ -85,8 +85,6 @@ export interface Resolved<O extends Options> {
    */
   readonly given: ReadonlyMap<string, string>;
   readonly overridden: readonly Overridden[];
-  /** Values that are valid, but were probably meant otherwise. */
-  readonly warnings: readonly string[];
 }
 
 /** Value of an option that is ignored, because an earlier source has another one. */
@@ -109,7 +107,6 @@ export function resolveOptions<O extends Options>(options: O, sources: Sources):
   const values: Record<string, unknown> = {};
   const given = new Map<string, string>();
   const overridden: Overridden[] = [];
-  const warnings: string[] = [];
   const parse = (declared: Option<unknown>, { text, inFile }: Found): unknown =>
     declared.parse(isVerbatim(declared) ? text : cleanText(text).text, {
       base: inFile ? fileDirectory : sources.workingDirectory,
@@ -130,8 +127,6 @@ export function resolveOptions<O extends Options>(options: O, sources: Sources):
         details: { source: found.source },
       });
     }
-    const doubt = declared.parse.doubt?.(cleanText(found.text).text) ?? null;
-    if (doubt !== null) warnings.push(`${shown} ${doubt}`);
     for (const other of storedTexts(key, declared, sources, file)) {
       if (other.source === found.source) continue;
       const value = orUndefined(() => parse(declared, other));
@@ -139,7 +134,7 @@ export function resolveOptions<O extends Options>(options: O, sources: Sources):
       overridden.push({ key, shown: show(other), value, isByVariable: found.source === environmentName(key) });
     }
   }
-  return { values: values as Values<O>, given, overridden, warnings };
+  return { values: values as Values<O>, given, overridden };
 }
 
 function show({ source, text }: Found): string {

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { parseDuration } from '../../src/base/duration.ts';
-import { bothReadings, showDuration, type UsualDuration } from '../../src/base/duration-text.ts';
+import { missingUnit, showDuration } from '../../src/base/duration-text.ts';
 import { isWildcardHost } from '../../src/base/hosts.ts';
 import { cleanText, completeEndpoint, splitList } from '../../src/base/user-input.ts';
 import { parseFlag } from './flag-text.ts';
@@ -26,8 +26,6 @@ export interface Parse<T> {
   readonly files?: true;
   /** The flag may be repeated. The text has its values, separated by NUL, which no argument has. */
   readonly repeats?: true;
-  /** Returns a warning about a valid text that was probably meant otherwise, or null. */
-  readonly doubt?: (text: string) => string | null;
 }
 
 export const text: Parse<string> = (value) => {
@@ -108,20 +106,22 @@ export const flag: Parse<boolean> = (value) => {
   return isSet;
 };
 
-/** Most options take seconds, and hardly work with less than a tenth of a second. */
-const SECONDS: UsualDuration = { unit: 's', leastMs: 100 };
+function parseWithUnit(value: string, isEndless = false): number | null {
+  const advice = missingUnit(value);
+  if (advice !== null) throw new Error(advice);
+  return parseDuration(value, isEndless);
+}
 
-/** Milliseconds from `250ms`, `1.5s`, `1m30s`, `1h`, `2d`, or a bare number of milliseconds. */
-export function duration(minMs: number, maxMs: number, usual = SECONDS): Parse<number> {
-  const parse = (value: string): number => {
-    const milliseconds = parseDuration(value);
+/** Milliseconds from `250ms`, `1.5s`, `1m30s`, `1h` or `2d`. Only 0 needs no unit. */
+export function duration(minMs: number, maxMs: number): Parse<number> {
+  return (value) => {
+    const milliseconds = parseWithUnit(value);
     if (milliseconds === null) throw new Error('is not a duration such as 250ms, 2s or 5m');
     if (milliseconds < minMs || milliseconds > maxMs) {
       throw new Error(`is not a duration from ${showDuration(minMs)} to ${showDuration(maxMs)}`);
     }
     return milliseconds;
   };
-  return Object.assign(parse, { doubt: (value: string) => bothReadings(value, usual) });
 }
 
 /**
@@ -154,14 +154,11 @@ export const timeOrAge: Parse<TimeOrAge> = (value, context) => {
 const MAX_WAIT_MS = 365 * 24 * 3_600_000;
 
 /** Returns milliseconds, and Infinity for `forever`. */
-export const wait: Parse<number> = Object.assign(
-  (value: string) => {
-    const milliseconds = parseDuration(value, true);
-    if (milliseconds === Infinity || (milliseconds !== null && milliseconds <= MAX_WAIT_MS)) return milliseconds;
-    throw new Error('is neither a duration such as 30s or 5m nor forever');
-  },
-  { doubt: (value: string) => bothReadings(value, SECONDS) },
-);
+export const wait: Parse<number> = (value) => {
+  const milliseconds = parseWithUnit(value, true);
+  if (milliseconds === Infinity || (milliseconds !== null && milliseconds <= MAX_WAIT_MS)) return milliseconds;
+  throw new Error('is neither a duration such as 30s or 5m nor forever');
+};
 
 const BYTE_UNITS: Readonly<Record<string, number>> = { B: 1, KIB: 1024, MIB: 1024 ** 2, GIB: 1024 ** 3 };
 

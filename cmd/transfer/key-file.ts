@@ -5,8 +5,6 @@
  *     [{"key": "a", "flags": 0, "value": BASE64}]                  consul kv export
  *     {"header": {…}, "kvs": [{"key": BASE64, "value": BASE64}]}   etcdctl get -w json
  */
-import { isUtf8 } from 'node:buffer';
-
 import { messageOf } from '../../src/errors.ts';
 import type { ByteKey } from '../../src/kv/types.ts';
 import type { JsonEntry } from '../output/output.ts';
@@ -22,11 +20,6 @@ export const FILE_LIMITS = `${MAX_FILE_BYTES / 1024 ** 2} MiB and ${MAX_FILE_KEY
 const FIELDS = new Set(['key', 'keyEncoding', 'value', 'encoding', 'contentType', 'lease']);
 const IGNORED_FIELDS = new Set(['createRevision', 'modRevision', 'version']);
 
-export const ADD_FLAGS = 'For base64, add "flags": 0. If the values are plain text, write {"entries": [...]}';
-/** A word, number or path as people type it. Base64 mixes the cases within a word. */
-const TYPED = /^(?:[A-Z\d/+]*|[A-Z]?[a-z\d/+]*)$/u;
-const CONTROL = /(?![\t\n\r])\p{Cc}/u;
-
 export interface FileKey {
   readonly key: ByteKey;
   /** As base64. */
@@ -40,8 +33,6 @@ export interface KeyFile {
   readonly keys: readonly FileKey[];
   /** Number of keys with flags of Consul, which Kvorum cannot store. */
   readonly flagged: number;
-  /** The values are read as base64, but their author may have meant them as plain text. */
-  readonly mayBePlainText: boolean;
   /** etcdctl leaves out an empty value, and with `--keys-only` all values. */
   readonly mayLackValues: boolean;
 }
@@ -65,17 +56,13 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
   const root = parseJsonFile(bytes, { allowsRounding: true });
   if (Array.isArray(root)) {
     const keys = readAll(root, ofConsul);
-    const flagged = root.filter((entry: Fields) => (entry['flags'] ?? 0) !== 0).length;
-    const isDoubtful = mayBePlainText(root as readonly Fields[]);
-    if (isDoubtful && root.some(({ value, flags }: Fields) => typeof flags !== 'number' && isTypedGarbage(value))) {
-      throw new Error(`has values that are probably plain text. ${ADD_FLAGS}`);
-    }
-    return { keys, flagged, mayBePlainText: isDoubtful, mayLackValues: false };
+    const flagged = root.filter((entry: Fields) => entry['flags'] !== 0).length;
+    return { keys, flagged, mayLackValues: false };
   }
   const { entries, nextCursor = null, header, kvs = [], more, count } = isObject(root) ? root : ({} as Fields);
   if (Array.isArray(entries)) {
     if (nextCursor !== null) throw new Error('has only one page of a list: write it with `kvorum export`');
-    return { keys: readAll(entries, ofKvorum), flagged: 0, mayBePlainText: false, mayLackValues: false };
+    return { keys: readAll(entries, ofKvorum), flagged: 0, mayLackValues: false };
   }
   if (!isObject(header) || !Array.isArray(kvs)) {
     throw new Error('is no output of `kvorum export`, `consul kv export` or `etcdctl get --prefix -w json`');
@@ -84,7 +71,7 @@ export function parseKeyFile(bytes: Uint8Array): KeyFile {
     throw new Error(`has only ${kvs.length} of ${Number(count)} keys: run etcdctl without --limit and --count-only`);
   }
   const keys = readAll(kvs, ofEtcd);
-  return { keys, flagged: 0, mayBePlainText: false, mayLackValues: keys.every(({ value }) => value === '') };
+  return { keys, flagged: 0, mayLackValues: keys.every(({ value }) => value === '') };
 }
 
 function readAll(entries: readonly unknown[], read: (entry: Fields) => FileKey): readonly FileKey[] {
@@ -124,10 +111,11 @@ function ofKvorum(entry: Fields): FileKey {
 }
 
 function ofConsul({ key, value, flags }: Fields): FileKey {
-  if (typeof (flags ?? 0) !== 'number') throw new Error('"flags" must be a number');
-  // A list without flags may be written by hand, and a text such as "true" is also valid base64.
-  if (typeof flags !== 'number' && typeof value === 'string' && !isBase64OfText(value)) {
-    throw new Error(`"value" is not the base64 of a text. ${ADD_FLAGS}`);
+  // Consul always exports flags. Other lists may have plain text, which is often valid base64.
+  if (typeof flags !== 'number') {
+    throw new Error(
+      '"flags" must be a number. If the values are base64, add "flags": 0. If they are plain text, write {"entries": [...]}',
+    );
   }
   return {
     key: decode('key', key, 'utf8').toString('latin1'),
@@ -135,30 +123,6 @@ function ofConsul({ key, value, flags }: Fields): FileKey {
     contentType: null,
     isLeased: false,
   };
-}
-
-/**
- * Whether a list has values without flags, and none of them shows that it is base64. For example,
- * "WARN" is also the base64 of three bytes that are valid UTF-8. But "ZGV2", the base64 of "dev",
- * looks just as typed, so this is only a reason for a warning.
- */
-function mayBePlainText(entries: readonly Fields[]): boolean {
-  const values = entries.flatMap(({ flags, value }) =>
-    typeof flags !== 'number' && typeof value === 'string' && value !== '' ? value : [],
-  );
-  const mayBeTyped = (value: string): boolean =>
-    TYPED.test(value) || (!value.endsWith('=') && CONTROL.test(Buffer.from(value, 'base64').toString()));
-  return values.length > 0 && values.every(mayBeTyped);
-}
-
-/** Whether a value looks typed, like "WARN", and would be decoded to control characters. */
-function isTypedGarbage(value: unknown): boolean {
-  return typeof value === 'string' && TYPED.test(value) && CONTROL.test(Buffer.from(value, 'base64').toString());
-}
-
-function isBase64OfText(value: string): boolean {
-  const bytes = Buffer.from(value, 'base64');
-  return bytes.toString('base64') === value && isUtf8(bytes);
 }
 
 function ofEtcd({ key, value = '', lease = 0 }: Fields): FileKey {

@@ -487,10 +487,10 @@ export interface KvorumNode extends Coordination, AsyncDisposable {
   delete(key: Key, options?: WriteOptions): Promise<DeleteAnswer>;
   /**
    * Deletes every key in [start, end) or with the prefix. Reserved keys, which begin with
-   * `_kvorum/`, stay unless the range lies within them.
+   * `_kvorum/`, stay unless the range lies within them. Only `{ all: true }` selects all keys.
    */
   deleteRange(
-    range: { prefix: Key } | { start: Key; end: Key | null },
+    range: { prefix: Key } | { start: Key; end: Key | null } | { all: true },
     options?: MutationOptions,
   ): Promise<DeleteAnswer>;
   /** Returns a page of the keys in a range or with a prefix, in order. */

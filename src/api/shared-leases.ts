@@ -15,8 +15,11 @@ export const MIN_LENT_TTL_MS = 300_000;
 /** Longest life of a key, as a multiple of its TTL. */
 export const MAX_LIFE = 1.125;
 
+/** Owner of a shared lease. A node refuses to revoke it, because that deletes other keys. */
+export const SHARED_OWNER = 'shared by keys with a TTL';
+
 export interface LeaseCalls {
-  /** Grants a lease that other puts will share. */
+  /** Grants a lease that other puts will share, with `SHARED_OWNER`. */
   grant(ttlMs: number): Promise<string>;
   /** Waits for a grant within the time limit of this put. */
   wait(granted: Promise<string>): Promise<string>;

@@ -1,4 +1,4 @@
-/** Shows durations, for the command line and the HTTP API. The client only parses them. */
+/** Durations as people read and write them in flags, config files and retentions. */
 import { UNITS } from './duration.ts';
 
 /** Returns a duration in its largest whole unit, up to hours: `15s`, `24h`. */
@@ -7,20 +7,13 @@ export function showDuration(ms: number): string {
   return `${ms / UNITS[unit]!}${unit}`;
 }
 
-const UNIT_NAMES = { s: 'seconds', h: 'hours', d: 'days' } as const;
-
-/** The unit in which people think of an option, and the shortest value that they may mean. */
-export interface UsualDuration {
-  readonly unit: keyof typeof UNIT_NAMES;
-  readonly leastMs: number;
-}
-
 /**
- * Returns both readings of a number without a unit that is implausibly short as milliseconds, and
- * null for any other value. The text follows the name of the option.
+ * Returns the advice for a number without a unit, and null for 0 and for any other value. People
+ * mean seconds, hours or days by such a number, so no unit is assumed. The text follows the name
+ * of the option.
  */
-export function bothReadings(value: unknown, { unit, leastMs }: UsualDuration): string | null {
+export function missingUnit(value: unknown): string | null {
   const count = /^[\d.]+$/u.test(String(value)) ? Number(value) : 0;
-  if (!(count > 0 && count < leastMs)) return null;
-  return `means ${count} ms, because it has no unit. For ${count} ${UNIT_NAMES[unit]}, write ${count}${unit}. For milliseconds, write ${count}ms`;
+  if (!(count > 0)) return null;
+  return `needs a unit: write ${count}ms, ${count}s, ${count}m, ${count}h or ${count}d`;
 }

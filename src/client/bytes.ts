@@ -3,6 +3,12 @@ import { textOf } from '../base/utf8.ts';
 import { invalidOption, KvorumError } from '../errors.ts';
 import type { ByteKey, Key, KeySpan } from './transport/api.ts';
 
+/** Keys of a deletion: those with a prefix, those in [start, end), or all keys. */
+export type DeletedRange =
+  | { readonly prefix: Key }
+  | { readonly start: Key; readonly end?: Key | null }
+  | { readonly all: true };
+
 const encoder = new TextEncoder();
 const ASCII = /^[\0-\u007f]*$/u;
 
@@ -79,15 +85,32 @@ export function checkedSpan(
 
 /**
  * Like `checkedSpan`, but refuses what would delete more than the caller wants: an empty variable
- * as `end`, and bounds beside a prefix, which would be ignored.
+ * as a bound, bounds alongside a prefix, and all keys without `all: true`.
  */
-export function deletedSpan(span: Parameters<typeof checkedSpan>[0]): KeySpan {
-  const checked = checkedSpan(span);
-  const { start, end } = span as { readonly start?: Key; readonly end?: Key | null };
+export function deletedSpan(range: DeletedRange): KeySpan {
+  checkBounds(range);
+  const { all, prefix, start, end } = range as Partial<Record<string, Key | null>>;
+  if (all !== undefined) {
+    if ((all as unknown) === true && (prefix ?? start ?? end) === undefined) return { prefix: '' };
+    throw invalidOption('all', 'must be true, and cannot be given with prefix, start or end');
+  }
+  const checked = checkedSpan(range as KeySpan);
   if ('prefix' in checked) {
     if (start?.length || end?.length) throw invalidOption('prefix', 'cannot be given with start or end');
-  } else if (end?.length === 0) throw invalidOption('end', 'must not be empty in a deletion');
-  return checked;
+  } else if ('end' in range && end !== null && !end?.length) {
+    throw invalidOption('end', 'must not be empty or undefined in a deletion');
+  }
+  if ((prefix ?? start)!.length > 0 || end?.length) return checked;
+  throw invalidOption('prefix' in checked ? 'prefix' : 'start', 'is empty: to delete all keys, pass { all: true }');
+}
+
+/**
+ * Throws ERR_INVALID_ARGUMENT for a cursor without a range. A cursor may come back from a browser,
+ * whose user can edit it, so the range inside of it proves nothing.
+ */
+export function checkCursorHasRange({ cursor, prefix, start, end }: Partial<Record<string, unknown>>): void {
+  if ((cursor ?? null) === null || (prefix ?? start ?? end ?? null) !== null) return;
+  throw invalidOption('cursor', "needs the range of its list: repeat prefix, start or end. All keys are prefix: ''");
 }
 
 /** Returns a key as text if its bytes are UTF-8, which is the shorter representation. */

@@ -14,7 +14,7 @@ import type {
   RawEntry,
 } from './transport/api.ts';
 import { Barrier } from './locks/barrier.ts';
-import { checkBounds, checkedKey, copied, deletedSpan } from './bytes.ts';
+import { checkBounds, checkCursorHasRange, checkedKey, copied, deletedSpan } from './bytes.ts';
 import type { Send } from './calls/caller.ts';
 import type { RunOptions } from './calls/open-call.ts';
 import { encoded, kindOfCodec, schemaCodec } from './codec.ts';
@@ -53,7 +53,7 @@ import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
 import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
 import { txnRequest, txnResult, type Operation, type Transaction, type TransactionResult } from './txn.ts';
-import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
+import { ACQUIRE, CALL, checkCalls, checkNames, GUARD, OBSERVE } from './calls/unknown-options.ts';
 import { enclosingTransaction } from './transactions/enclosing-transaction.ts';
 import type { KeyTransaction, KitWork, TransactOptions } from './transactions/transaction-types.ts';
 import type { Change, Updated, UpdateOptions } from './updates/change.ts';
@@ -286,21 +286,23 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 
   /**
-   * Deletes all keys with a prefix, or in [start, end), in one revision. An empty prefix selects
-   * every key. Reserved keys, which begin with `_kvorum/`, are deleted only if the range lies
-   * within them. Resolves with the number of deleted keys. Rejects with ERR_BAD_KEY if `prefix` and
-   * `start` are missing. An empty `end` is refused too, so that an empty variable deletes nothing.
+   * Deletes all keys with a prefix, or in [start, end), in one revision. Reserved keys, which begin
+   * with `_kvorum/`, are deleted only if the range lies within them. Resolves with the number of
+   * deleted keys. Rejects with ERR_BAD_KEY if `prefix` and `start` are missing.
+   *
+   * Only `{ all: true }` selects every key of the cluster or scope. An empty `prefix` or `end` is
+   * refused with ERR_INVALID_ARGUMENT, so that an empty variable deletes nothing.
    *
    * With `inParts`, the deletion takes many revisions. `revision` is then the last of them, and
    * `startRevision` the revision before the deletion, which `kvorum undo` takes.
    */
   async deleteRange(
-    range: { readonly prefix: Key } | { readonly start: Key; readonly end?: Key },
+    range: { readonly prefix: Key } | { readonly start: Key; readonly end?: Key } | { readonly all: true },
     options: DeleteRangeOptions = {},
   ): Promise<{ readonly revision: number; readonly deleted: number; readonly startRevision?: number }> {
     const span = deletedSpan(range);
     // A misspelled `end` would delete all keys from `start` on.
-    if (!('prefix' in range || 'end' in range)) refuseOthers(range, ['start']);
+    checkNames('deleteRange', range, { prefix: 1, start: 1, end: 1, all: 1 });
     if (options.inParts) {
       enclosingTransaction.refuseWrite?.();
       return deleteInParts(this.#context, span, options);
@@ -336,7 +338,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    */
   entries(options: Omit<ListOptions, 'cursor'> = {}): AsyncGenerator<Entry<V>, undefined> {
     // A generator begins only when its first item is requested.
-    const { prefix, start, end } = options;
+    const { prefix = '', start, end } = options;
     return this.#entries({ ...options, prefix: copied(prefix), end: copied(end), start: copied(start) });
   }
 
@@ -369,7 +371,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<TransactionResult<V, T, E>> {
     enclosingTransaction.refuseWrite?.();
-    refuseOthers(transaction, ['if', 'then', 'else']);
+    checkNames('txn', transaction as Transaction, { if: GUARD, then: 1, else: 1 });
     const request = await txnRequest<I>(transaction, this.#codec);
     const run = { ...runOptions(options), extraMs: txnUploadMs(request) };
     const answer = await this.#context.caller.run('write', run, (transport, attempt) =>
@@ -429,7 +431,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
 
   /**
    * Revokes a lease of any client, which ends its keys and locks at once. Rejects with
-   * ERR_LEASE_NOT_FOUND.
+   * ERR_LEASE_NOT_FOUND, and with ERR_INVALID_ARGUMENT for a lease that keys with a `ttl` share.
    */
   async revoke(id: string, options: CallOptions = {}): Promise<void> {
     await this.#write(options, (transport, attempt) => transport.call('leases', 'revoke', [asText(id)], attempt));
@@ -601,6 +603,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   ): Promise<ListAnswer> {
     checkBounds(options);
     const { prefix, start, end, limit, cursor, revision, consistency } = options;
+    checkCursorHasRange({ cursor, prefix, start, end });
     const request: ListRequest = {
       // An empty prefix or end is the same as none.
       prefix: prefix?.length === 0 ? undefined : copied(prefix),
@@ -644,10 +647,10 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   }
 }
 
-const SPAN = { prefix: 1, start: 1, end: 1 } as const;
+const SPAN = { prefix: GUARD, start: 1, end: 1 } as const;
 const READ = { ...CALL, consistency: 1, revision: 1 } as const;
 const LIST = { ...READ, ...SPAN, limit: 1, cursor: 1 } as const;
-const WRITE = { ...CALL, condition: 1, prev: 1 } as const;
+const WRITE = { ...CALL, condition: GUARD, prev: 1 } as const;
 
 // `withLock` and `withElection` pass their options to calls that check them.
 checkCalls(Client.prototype, {
@@ -660,9 +663,13 @@ checkCalls(Client.prototype, {
   list: [0, LIST],
   keys: [0, LIST],
   count: [0, { ...READ, ...SPAN }],
-  entries: [0, { ...READ, ...SPAN, limit: 1 }],
+  entries: [0, { ...READ, ...SPAN, limit: 1 }, 'sync'],
   txn: [1, CALL],
-  watch: [0, { ...OBSERVE, ...SPAN, key: 1, from: 1, initial: 1, prev: 1, filter: 1, resync: 1, progress: 1 }],
+  watch: [
+    0,
+    { ...OBSERVE, ...SPAN, key: GUARD, from: 1, initial: 1, prev: 1, filter: 1, resync: 1, progress: 1 },
+    'sync',
+  ],
   lease: [0, { ...CALL, ttl: 1, owner: 1 }],
   leaseInfo: [1, CALL],
   leases: [0, { ...CALL, after: 1 }],

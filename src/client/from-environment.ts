@@ -52,11 +52,16 @@ export function fromEnvironment(
   // Read for each connection, which is rare.
   const secret = needsSecret ? credential('KVORUM_SECRET', 0) : undefined;
   const needsCa = !options.fetch && read('KVORUM_CA_FILE') && endpoints.some((each) => /^https:/iu.test(each));
+  const timeout = options.timeout === undefined ? read('KVORUM_TIMEOUT') : undefined;
+  if (Number(timeout) > 0) {
+    const details = { variable: 'KVORUM_TIMEOUT' };
+    throw new KvorumError('ERR_CONFIG', `KVORUM_TIMEOUT needs a unit: write ${timeout}ms or ${timeout}s`, { details });
+  }
   return {
     endpoints,
     options: {
       ...options,
-      timeout: options.timeout ?? read('KVORUM_TIMEOUT'),
+      timeout: options.timeout ?? timeout,
       token: options.token ?? credential('KVORUM_HTTP_TOKEN'),
       secret: options.secret ?? (currentOf(secret) ? secret : undefined),
       ca: options.ca ?? (needsCa ? credential('KVORUM_CA') : undefined),

@@ -49,4 +49,4 @@ export class Members {
   }
 }
 
-checkCalls(Members.prototype, { list: [0, CALL], upgrade: [0, CALL], watch: [0, OBSERVE] });
+checkCalls(Members.prototype, { list: [0, CALL], upgrade: [0, CALL], watch: [0, OBSERVE, 'sync'] });

@@ -177,8 +177,11 @@ export type WriteCondition = 'absent' | 'exists' | number;
 
 /** Options of the calls that write or delete one key. */
 export interface WriteOptions extends CallOptions {
-  /** The write takes effect only if this holds, and otherwise rejects with ERR_CAS_FAILED. */
-  readonly condition?: WriteCondition | undefined;
+  /**
+   * The write takes effect only if this holds, and otherwise rejects with ERR_CAS_FAILED. The value
+   * `undefined` is refused, so write `entry?.modRevision ?? 'absent'`.
+   */
+  readonly condition?: WriteCondition;
   /** Returns the previous entry. */
   readonly prev?: boolean | undefined;
 }
@@ -190,8 +193,8 @@ export interface PutOptions extends WriteOptions {
   /**
    * Deletes the key after this time unless it is put again: 1 s to 24 h. The client does not renew
    * it. The key may live up to an eighth longer, because the puts of a client share leases, and
-   * a change of the leader adds up to five minutes. A put with `once: { key }` takes a lease of its
-   * own. From 50,000 leases on, clients share leases, which cannot be renewed or revoked.
+   * a change of the leader adds up to five minutes. A shared lease cannot be revoked: delete the
+   * key instead. A put with `once` takes a lease of its own, unless the cluster has 50,000 leases.
    * A later put without `ttl` makes the key permanent. Default: permanent.
    */
   readonly ttl?: Duration | undefined;
@@ -201,7 +204,8 @@ export interface PutOptions extends WriteOptions {
 
 /** Range of keys: a `prefix`, or `start` (inclusive) and `end` (exclusive). Default: all keys. */
 export interface SpanOptions {
-  readonly prefix?: Key | undefined;
+  /** The value `undefined` is refused, because it would select all keys. */
+  readonly prefix?: Key;
   readonly start?: Key | undefined;
   /** First key after the range. Absent or empty: all keys from `start` on. */
   readonly end?: Key | undefined;
@@ -212,9 +216,9 @@ export interface ListOptions extends ReadOptions, SpanOptions {
   /** Maximum number of entries on a page: 1 to 1000, default 100. */
   readonly limit?: number | undefined;
   /**
-   * `nextCursor` of the previous page. The next page has the same revision. A cursor that reaches
-   * outside of `prefix`, `start` or `end` is refused. Without them, it continues its own range, so
-   * name the range if the cursor comes from a caller whom you do not trust.
+   * `nextCursor` of the previous page. The next page has the same revision. Repeat `prefix`,
+   * `start` and `end` with it, or pass `prefix: ''` for all keys. A cursor without a range, or one
+   * that reaches outside of the range, is refused, because a caller may have edited it.
    */
   readonly cursor?: string | undefined;
 }

@@ -1,6 +1,5 @@
 /** Translates the requests and answers of a scoped client. */
 import { regularSpec } from '../api/regular-calls.ts';
-import { readCursor } from '../base/list-cursor.ts';
 import { utf8 } from '../base/utf8.ts';
 import { invalid, invalidOption, KvorumError } from '../errors.ts';
 import type {
@@ -135,11 +134,7 @@ class Scope {
     if (!inner.startsWith(this.#cursorPrefix)) {
       throw invalid('the cursor was not returned by a list of this scope');
     }
-    const cursor = inner.slice(this.#cursorPrefix.length);
-    // A cursor alone may continue a list of services, whose keys are a second part of the scope.
-    const isAlone = Object.values(bounds).every((bound) => bound === undefined);
-    const ofServices = isAlone && readCursor(cursor)?.start.startsWith(this.#byteServices) === true;
-    return { ...this.bounds(ofServices ? { prefix: SERVICES_PREFIX } : bounds), cursor };
+    return { ...this.bounds(bounds), cursor: inner.slice(this.#cursorPrefix.length) };
   }
 
   innerCursor(cursor: string | null): string | null {

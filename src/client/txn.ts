@@ -296,7 +296,7 @@ export interface Transaction<
   T extends readonly Operation<I>[] = readonly Operation<I>[],
   E extends readonly Operation<I>[] = readonly Operation<I>[],
 > {
-  readonly if?: readonly Guard<I>[] | undefined;
+  readonly if?: readonly Guard<I>[];
   readonly then?: T | undefined;
   readonly else?: E | undefined;
 }

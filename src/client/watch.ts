@@ -23,9 +23,9 @@ export const FOLDERS = Symbol('folders');
 /** Options of `client.watch`: which keys, from which revision, and which changes. */
 export interface WatchOptions {
   /** Watches this key only. */
-  readonly key?: Key | undefined;
+  readonly key?: Key;
   /** Watches the keys with this prefix. */
-  readonly prefix?: Key | undefined;
+  readonly prefix?: Key;
   /** Watches the keys from this one on. */
   readonly start?: Key | undefined;
   /** Watches the keys before this one. */

@@ -18,6 +18,7 @@ import type { StartOptions } from './service-options.ts';
 import type { CellParts, ServiceParts } from './service-parts.ts';
 import type { ShardHostOptions } from './shard-host.ts';
 import type { KitErrorContext, KitInstance } from './types.ts';
+import { checkCodec } from './text-client.ts';
 
 /** Time for which the other cells wait until the home cell has removed the address. */
 const DEREGISTRATION_MS = 1000;
@@ -79,6 +80,7 @@ export class ServiceLifecycle {
       // First, so that the platform sees a live process while the instance waits for the cluster.
       if (healthPort !== undefined) await this.#serveHealth(healthHost, healthPort, options.metricsToken);
       await repeat(() => this.#connection.open());
+      await repeat(() => checkCodec(this.#parts.home.context));
       if (producer) await startProducer(this.#parts, repeat);
       else if (this.#parts.cells.length === 1) await this.#startOnCluster({ address, version, weight }, repeat);
       else await this.#startOnCells({ address, version, weight });

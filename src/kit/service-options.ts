@@ -1,7 +1,6 @@
 /** Options of a service and of its start, and their validation. */
 import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
-import { bothReadings } from '../base/duration-text.ts';
-import { warn } from '../base/warning.ts';
+import { missingUnit } from '../base/duration-text.ts';
 import { invalidOption } from '../errors.ts';
 import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
@@ -68,7 +67,7 @@ export interface ServiceOptions<Db = unknown> {
    * Time for which published events, starts and messages stay in the database. Default '4d'. They
    * repair a cluster that is restored from a snapshot, so this must exceed the age of the snapshot.
    */
-  readonly outboxRetention?: Duration | undefined;
+  readonly outboxRetention?: Exclude<Duration, number> | 0 | undefined;
   /**
    * Largest number of unfinished runs in each cell, approximately. Default 500,000. Above it,
    * starts of `tx` wait in the database, and other starts reject with ERR_OVERLOADED.
@@ -90,7 +89,7 @@ export interface ServiceOptions<Db = unknown> {
    * the database, so a restore of the cluster can repeat their steps. The service also stops
    * deleting old rows, so empty both tables yourself.
    */
-  readonly keepRuns?: Duration | undefined;
+  readonly keepRuns?: Exclude<Duration, number> | 0 | undefined;
   /** Has no effect: every service stops a run that could repeat or lose an effect. */
   readonly strict?: true | 'exact' | undefined;
   /** Has no effect: a bug always holds its run. */
@@ -217,8 +216,8 @@ export function checkServiceOptions(options: ServiceOptions): void {
   const { db, publishes, tracer } = options;
   checkOneMode(options);
   for (const name of ['keepRuns', 'outboxRetention'] as const) {
-    const readings = bothReadings(options[name], { unit: 'd', leastMs: 1000 });
-    if (readings !== null) warn(`the option ${name} of a service ${readings}`);
+    const advice = missingUnit(options[name]);
+    if (advice !== null) throw invalidOption(name, advice);
   }
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");

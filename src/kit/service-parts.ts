@@ -28,6 +28,7 @@ import type { ServiceConnection } from './service-connection.ts';
 import type { ServiceOptions } from './service-options.ts';
 import { Settings } from './setting/settings.ts';
 import { ShardHost } from './shard-host.ts';
+import { hasCustomCodec } from './text-client.ts';
 import { Catalogue } from './topic/catalogue.ts';
 import { ClusterPublisher } from './topic/publisher/cluster-outbox.ts';
 import { Isolation } from './topic/subscriber/isolation.ts';
@@ -147,6 +148,7 @@ export class ServiceParts {
       database: this.#options.db ?? null,
       keys: new ServiceKeys(this.#service, isCell),
       cell: isCell ? { index, count, contextOf: (key) => this.cellOf(key).context } : undefined,
+      hasCustomCodec: hasCustomCodec(this.#options.cluster),
       get client() {
         return connection.client(index);
       },

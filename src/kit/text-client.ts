@@ -1,51 +1,61 @@
 /**
- * The kit writes its runs through the codec of the client that a service was given, because stored
- * runs must stay readable, and the codec may encrypt. With `json()`, the record `{"run":"7"}` is
- * therefore stored as the JSON string `"{\"run\":\"7\"}"`.
+ * The kit stores text, whatever the codec of the client that a service was given. 0.10.0 wrote its
+ * runs through that codec, so two kinds of stored runs must stay readable:
  *
- * Settings, events and their positions are read by other programs too. The kit reads and writes
- * them with `client.with(text)` or `client.with(json())`.
+ * - With `json()`, the record `{"run":"7"}` is stored as the JSON string `"{\\"run\\":\\"7\\"}"`.
+ * - A custom codec may encrypt, so a service with stored data keeps it. But settings, events and
+ *   the runs of `tx.start` bypass it. Therefore a new service refuses such a codec, and a service
+ *   that keeps it refuses `tx.start` and `tx.send`.
  */
 import { warn } from '../base/warning.ts';
-import { json, text, type Client, type Codec } from '../client/index.ts';
+import { text, type Cells, type Client } from '../client/index.ts';
+import { KvorumError } from '../errors.ts';
 
-/** Codecs that have caused a warning. */
-const reported = new WeakSet<object>();
+/** Part of a `KitContext`. */
+interface CodecContext {
+  readonly service: string;
+  readonly client: Client;
+  readonly keys: { readonly prefix: string };
+  readonly hasCustomCodec?: boolean | undefined;
+}
 
-const WARNINGS = {
-  'built-in':
-    'a client that you give to service() has a JSON codec, so the service encodes its runs twice, and the kvorum ' +
-    'command cannot show them. Keep that codec if the service has stored runs. Give a new service client.with(text)',
-  custom:
-    'the codec of a client that you give to service() encodes its runs, but not its events and settings. If the ' +
-    'codec changes the text, then tx.start and tx.send store values that the service cannot read, and the kvorum ' +
-    'command cannot show its runs. Keep that codec if the service has stored runs. Give a new service client.with(text)',
-};
+/** An earlier release of the package `kvorum-client` does not tell its codec, which then stays. */
+function kindOf(client: unknown): 'text' | 'built-in' | 'custom' {
+  return (client as Partial<Client> | undefined)?.codecForKit?.().kind ?? 'text';
+}
+
+/** `cluster`: the option of a service, which may be a client, cells or endpoints. */
+export function hasCustomCodec(cluster: unknown): boolean {
+  return ((cluster as Partial<Cells> | undefined)?.all ?? [cluster]).some((each) => kindOf(each) === 'custom');
+}
 
 /** Returns the client through which a service reads and writes its own keys. */
 export function textClient(client: Client): Client {
-  // An earlier release of the package `kvorum-client` does not tell its codec, which then stays.
-  const { codec, kind } = (client as Partial<Client>).codecForKit?.() ?? { codec: text, kind: 'text' };
-  if (kind === 'text') return client;
-  // No service can have stored anything through `bytes` or the schema of an object.
-  if (kind === 'built-in' && refusesText(codec)) return client.with(text);
-  if (!reported.has(codec)) {
-    reported.add(codec);
-    warn(WARNINGS[kind]);
-  }
-  if (kind === 'custom') return client;
-  // The relay writes the runs of `tx.start` as plain JSON.
-  return client.with({ ...json<string>(), decode: async (stored) => unquoted(await text.decode(stored)) });
+  if (kindOf(client) !== 'built-in') return client;
+  // A text that begins with a quote is quoted again, because each read removes one pair.
+  const encode = (value: string): string => (value.startsWith('"') ? JSON.stringify(value) : value);
+  return client.with({ ...text, encode, decode: async (stored) => unquoted(await text.decode(stored)) });
 }
 
-/** An asynchronous schema counts as accepting text, which is safe for any stored data. */
-function refusesText(codec: Codec<string>): boolean {
-  try {
-    Promise.resolve(codec.encode('{"flow":"checkout","id":"42"}')).catch(() => undefined);
-    return false;
-  } catch {
-    return true;
+/** Rejects with ERR_CONFIG if a service without stored data has a custom codec. */
+export async function checkCodec(context: CodecContext): Promise<void> {
+  if (context.hasCustomCodec !== true) return;
+  const { client, keys, service } = context;
+  const problem = `the client of the service ${service} has a custom codec, which its events and settings bypass`;
+  if ((await client.keys({ prefix: keys.prefix, limit: 1 })).entries.length === 0) {
+    throw new KvorumError('ERR_CONFIG', `${problem}: pass client.with(text)`, { details: { option: 'cluster' } });
   }
+  warn(`${problem}. The kvorum command cannot show its runs. Pass client.with(text) once no stored run is needed`);
+}
+
+/** Throws ERR_CONFIG if a transaction would store a run or a message without the client's codec. */
+export function refuseCustomCodec(context: Pick<CodecContext, 'hasCustomCodec'>): void {
+  if (context.hasCustomCodec !== true) return;
+  throw new KvorumError(
+    'ERR_CONFIG',
+    "tx.start and tx.send would bypass the custom codec of the service's client: use startRun and send",
+    { details: { option: 'cluster' } },
+  );
 }
 
 /** Parses the JSON of an object that a service with a JSON client may have encoded twice. */

@@ -63,6 +63,8 @@ export interface KitContext {
   readonly cell?: KitCell | undefined;
   /** This instance in the shard space. Null before it has joined, and in a producer. */
   readonly instance: KitInstance | null;
+  /** The client encodes the runs with a codec of the user. See text-client.ts. */
+  readonly hasCustomCodec?: boolean | undefined;
   readonly metrics: KitMetrics;
   readonly tracer?: ActiveTracer | undefined;
   /**

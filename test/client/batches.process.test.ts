@@ -46,16 +46,16 @@ function comparable(value: unknown): string {
 function generatedCall(client: Client, name: string, random: () => number): Promise<unknown> {
   const pick = <T>(choices: readonly T[]): T => choices[Math.floor(random() * choices.length)]!;
   const [value, prev, wait] = [pick(VALUES), pick([true, false]), pick([0, 20])];
-  const condition = pick([undefined, undefined, 'absent', 'exists'] as const);
+  const guard = pick([{}, {}, { condition: 'absent' }, { condition: 'exists' }] as const);
   const raw = client.with(bytes);
   return pick<() => Promise<unknown>>([
     () => client.get(name),
     () => raw.get(name),
-    () => client.put(name, value, { prev, condition }),
+    () => client.put(name, value, { prev, ...guard }),
     () => client.put(name, value, { contentType: pick(['a/b; c=d,e', 'tëxt', 'x'.repeat(300)]) }),
     () => client.put(name, value, { lease: '1' }),
     () => raw.put(name, Uint8Array.of(255, 0, 10), { prev }),
-    () => raw.delete(name, { prev, condition }),
+    () => raw.delete(name, { prev, ...guard }),
     () => client.txn({ if: [exists(name)], then: [get(name)], else: [put(name, value)] }),
     () => client.withLock(name, { wait, ttl: '5m' }, (lock) => lock.name),
     () => client.withLock(name, { wait, ttl: '5m', mode: 'read' }, (lock) => lock.name),

@@ -217,9 +217,9 @@ describe.for([
     }
   });
 
-  test('the cursors of a list continue it, with its range, a moved start, or alone', options, async () => {
+  test('the cursors of a list continue it, with its range or a moved start', options, async () => {
     for (const way of ways.filter(({ hasDelimiter }) => !hasDelimiter)) {
-      const styles = fc.constantFrom('same', 'alone', 'moved');
+      const styles = fc.constantFrom('same', 'moved');
       const property = fc.property(
         rangeIn(way),
         fc.integer({ min: 1, max: 4 }),
@@ -230,7 +230,11 @@ describe.for([
           if (page === null) return;
           for (names.push(...page.names); page.nextCursor !== null; names.push(...page.names)) {
             const moved = { start: `${names.at(-1)!.slice(way.scope.length)}\0` };
-            page = await way.list({ ...{ same: range, alone: {}, moved }[style], limit, cursor: page.nextCursor });
+            page = await way.list({
+              ...{ same: { prefix: '', ...range }, moved }[style],
+              limit,
+              cursor: page.nextCursor,
+            });
           }
           expect(names, way.name).toEqual(KEYS.filter((key) => isInside(key, way, range)));
         },
@@ -268,14 +272,14 @@ describe.for([
     await Promise.all(locks.map((lock) => lock.release()));
   });
 
-  test('in a scope, a cursor alone continues a list of services', options, async () => {
+  test('in a scope, a cursor continues a list of services', options, async () => {
     const shop = root.scoped('mine/');
     const prefix = '_kvorum/services/';
     const registrations = await Promise.all(
       ['a', 'b'].map((instance) => shop.services.register('carts', { address: `${instance}:80`, instance })),
     );
     const { nextCursor } = await shop.keys({ prefix, limit: 1 });
-    expect((await shop.keys({ cursor: nextCursor! })).entries).toMatchObject([{ key: `${prefix}carts/b` }]);
+    expect((await shop.keys({ prefix, cursor: nextCursor! })).entries).toMatchObject([{ key: `${prefix}carts/b` }]);
     await Promise.all(registrations.map((registration) => registration.close()));
   });
 });

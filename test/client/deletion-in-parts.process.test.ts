@@ -83,7 +83,7 @@ describe.for([
       return found;
     };
     const cases: [Client, Parameters<Client['deleteRange']>[0]][] = [
-      [client, { prefix: '' }],
+      [client, { all: true }],
       [peer, { prefix: '_' }],
       [client, { prefix: '_kvorum/x/' }],
       [client, { start: '_kvorum/x/000007', end: 's/k/001050' }],
@@ -91,7 +91,7 @@ describe.for([
       [client, { prefix: Uint8Array.of(0xff) }],
       [peer, { start: Uint8Array.of(0xff, 0, 9) }],
       [client, { prefix: 'none/' }],
-      [client.scoped('s/'), { prefix: '' }],
+      [client.scoped('s/'), { all: true }],
       [client.scoped('s/'), { start: 'k/000050' }],
       [peer.scoped('s/'), { prefix: '_kvorum/services/' }],
     ];
@@ -143,7 +143,7 @@ describe.for([
       part === 4 ? Response.json(problem, { status: 403, headers }) : undefined,
     );
     const call = { inParts: true, once: { key: 'job-1' } };
-    await expect(failing.deleteRange({ prefix: '' }, call)).rejects.toMatchObject({
+    await expect(failing.deleteRange({ all: true }, call)).rejects.toMatchObject({
       code: 'ERR_FORBIDDEN',
       message: expect.stringMatching(/; 2000 keys were deleted$/u) as string,
       outcome: 'unknown',
@@ -153,8 +153,8 @@ describe.for([
     const later = ['A', ...keys.slice(2400, 3000).filter((_, at) => at % 3 === 2)];
     await fill(client, later);
     const rest = 1000 - (later.length - 1);
-    expect(await client.deleteRange({ prefix: '' }, call)).toMatchObject({ deleted: rest, startRevision: revision });
-    expect(await client.deleteRange({ prefix: '' }, call)).toMatchObject({ deleted: 0 });
+    expect(await client.deleteRange({ all: true }, call)).toMatchObject({ deleted: rest, startRevision: revision });
+    expect(await client.deleteRange({ all: true }, call)).toMatchObject({ deleted: 0 });
     expect((await client.keys({ limit: 1000 })).entries.map(({ key }) => key)).toEqual(later);
     await expect(client.deleteRange({ prefix: 'k' }, call)).rejects.toMatchObject({ code: 'ERR_IDEMPOTENCY_MISMATCH' });
   });
@@ -169,7 +169,7 @@ describe.for([
     const refusal = { code: 'ERR_FORBIDDEN', outcome: 'none' };
     await expect(shop.deleteRange({ prefix: 'mine' }, IN_PARTS)).rejects.toMatchObject(refusal);
     const call = { inParts: true, once: { key: 'job-1' } };
-    expect(await shop.scoped('mine/').deleteRange({ prefix: '' }, call)).toMatchObject({ deleted: 1100 });
+    expect(await shop.scoped('mine/').deleteRange({ all: true }, call)).toMatchObject({ deleted: 1100 });
   });
 });
 

@@ -18,10 +18,10 @@ test('takes the endpoints and secrets that the command line takes', async () => 
   vi.stubEnv('KVORUM_ENDPOINTS', ' https://a:1/x , b:7102,c,kvorum://d:7201');
   vi.stubEnv('KVORUM_HTTP_TOKEN', '\uFEFFtoken\n');
   vi.stubEnv('KVORUM_SECRET', 'secret');
-  vi.stubEnv('KVORUM_TIMEOUT', '1500');
+  vi.stubEnv('KVORUM_TIMEOUT', '1500ms');
   expect(fromEnvironment({ token: 'mine' })).toEqual({
     endpoints: ['https://a:1/x', 'http://b:7102', 'http://c:7101', 'kvorum://d:7201'],
-    options: { token: 'mine', secret: 'secret', timeout: '1500' },
+    options: { token: 'mine', secret: 'secret', timeout: '1500ms' },
   });
   const { options } = fromEnvironment({ timeout: '2s' });
   expect(options).toMatchObject({ token: 'token', timeout: '2s' });
@@ -147,4 +147,10 @@ test('the secret is read only for a peer port, and does not replace the access t
     expect(fromEnvironment({ token }, 'kvorum://a:7201').options.secret).toBeUndefined();
   }
   expect(() => fromEnvironment({}, 'kvorum://a:7201')).toThrow(/KVORUM_SECRET_FILE: ENOENT/u);
+});
+
+test('KVORUM_TIMEOUT needs a unit', () => {
+  vi.stubEnv('KVORUM_ENDPOINTS', 'a');
+  vi.stubEnv('KVORUM_TIMEOUT', '30');
+  expect(() => connect()).toThrow('KVORUM_TIMEOUT needs a unit: write 30ms or 30s');
 });

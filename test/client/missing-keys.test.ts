@@ -26,7 +26,7 @@ const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   'delRange()': (client) => client.txn({ then: [delRange(nothing, nothing)] }),
   "delRange(undefined, 'b')": (client) => client.txn({ then: [delRange(nothing, 'b')] }),
   "delRange('a')": (client) => client.txn({ else: [delRange('a', nothing)] }),
-  "range({ prefx: 'a' })": (client) => client.txn({ then: [range({ prefx: 'a' } as never)] }),
+  'range({})': (client) => client.txn({ then: [range({} as never)] }),
 };
 
 describe.each(['', 'tmp/'])('in the scope %j', (scope) => {
@@ -58,10 +58,10 @@ describe.each(['', 'tmp/'])('in the scope %j', (scope) => {
   test('a range without an end reaches to the end of the scope', async () => {
     const { client, node } = open();
     node.always('deleteRange', gives({ revision: 7, deleted: 2 }));
-    for (const given of [{ start: 'a' }, { start: 'a', end: undefined }, { start: 'a', end: null as never }]) {
+    for (const given of [{ start: 'a' }, { start: 'a', end: null as never }]) {
       expect(await client.deleteRange(given as { start: string })).toEqual({ revision: 7, deleted: 2 });
     }
     const range = scope === '' ? { start: 'a', end: null } : { start: 'tmp/a', end: new TextEncoder().encode('tmp0') };
-    expect(node.of('deleteRange').map(({ request }) => request)).toEqual([range, range, range]);
+    expect(node.of('deleteRange').map(({ request }) => request)).toEqual([range, range]);
   });
 });

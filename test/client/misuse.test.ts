@@ -15,9 +15,13 @@ test.each<[string, Call, RegExp]>([
     /^condition must be 'absent'/u,
   ],
   ['a revision as text', (client) => client.delete('a', { condition: any('7') }), /^condition must be/u],
-  ['text as options of a list', (client) => client.list(any('orders/')), /^range must be an object/u],
-  ['text as options of a count', (client) => client.count(any('orders/')), /^range must be an object/u],
-  ['text as options of a watch', async (client) => client.watch(any('orders/')), /^range must be an object/u],
+  ['text as options of a list', (client) => client.list(any('orders/')), /^options of list\(\) must be an object/u],
+  ['text as options of a count', (client) => client.count(any('orders/')), /^options of count\(\) must be an object/u],
+  [
+    'text as options of a watch',
+    async (client) => client.watch(any('orders/')),
+    /^options of watch\(\) must be an object/u,
+  ],
   ['text as a range to delete', (client) => client.deleteRange(any('orders/')), /^range must be an object/u],
   [
     'a deletion by prefix with an end, which would be ignored',

@@ -26,7 +26,7 @@ describe.each(['embedded', 'by HTTP'])('%s', (way) => {
   beforeEach(async () => {
     const [member] = await node.members.list();
     whole = way === 'embedded' ? node.client() : connect(member!.http!);
-    await whole.deleteRange({ prefix: '' });
+    await whole.deleteRange({ all: true });
     shop = whole.scoped('shop/');
     // Keys before, behind and around the scope.
     for (const key of ['a', 'shop', 'shop.', 'shop/x', 'shop/y', 'shop0', 'z']) await whole.put(key, `of ${key}`);
@@ -59,14 +59,16 @@ describe.each(['embedded', 'by HTTP'])('%s', (way) => {
     expect(keysOf((await shop.keys({ start: 'y' })).entries)).toEqual(['y']);
     expect(await shop.count({ end: 'y' })).toBe(1);
     const page = await shop.keys({ limit: 1 });
-    expect(keysOf((await shop.keys({ cursor: page.nextCursor! })).entries)).toEqual(['y']);
+    expect(keysOf((await shop.keys({ prefix: '', cursor: page.nextCursor! })).entries)).toEqual(['y']);
     const all: string[] = [];
     for await (const { key } of shop.entries({ limit: 1 })) all.push(key);
     expect(all).toEqual(['x', 'y']);
     const { nextCursor } = await whole.keys({ limit: 1 });
-    await expect(shop.keys({ cursor: nextCursor! })).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
-    expect(await shop.deleteRange({ start: '' })).toMatchObject({ deleted: 2 });
-    expect(await shop.deleteRange({ prefix: '' })).toMatchObject({ deleted: 0 });
+    await expect(shop.keys({ prefix: '', cursor: nextCursor! })).rejects.toMatchObject({
+      code: 'ERR_INVALID_ARGUMENT',
+    });
+    expect(await shop.deleteRange({ all: true })).toMatchObject({ deleted: 2 });
+    expect(await shop.deleteRange({ all: true })).toMatchObject({ deleted: 0 });
     expect(await whole.count()).toBe(5);
   });
 
@@ -82,14 +84,10 @@ describe.each(['embedded', 'by HTTP'])('%s', (way) => {
     expect(await whole.count()).toBe(7);
   });
 
-  test('a misspelled range of a read stays in the scope', async () => {
+  test('a misspelled range of a read is refused', async () => {
     const mistake = { prefx: 'a' } as never;
-    expect(keysOf((await shop.list(mistake)).entries)).toEqual(['x', 'y']);
-    expect(keysOf((await shop.keys(mistake)).entries)).toEqual(['x', 'y']);
-    expect(await shop.count(mistake)).toBe(2);
-    const watch = shop.watch({ ...(mistake as object), initial: true });
-    expect((await watch.next()).value).toMatchObject({ resync: true, entries: [{ key: 'x' }, { key: 'y' }] });
-    await watch.close();
+    for (const call of ['list', 'keys', 'count'] as const) await expect(shop[call](mistake)).rejects.toThrow('prefx');
+    expect(() => shop.watch(mistake)).toThrow('prefx');
   });
 
   test('transactions', async () => {
@@ -166,7 +164,7 @@ describe.each(['embedded', 'by HTTP'])('%s', (way) => {
     expect(await shop.count()).toBe(2);
     expect(await whole.scoped('A/').count({ start: 'a', end: '_kvorum/services/x' })).toBe(0);
     expect(await shop.get('_kvorum/services/payments/i2')).toBeNull();
-    await shop.deleteRange({ prefix: '' });
+    await shop.deleteRange({ all: true });
     expect((await shop.services.list('payments')).instances).toHaveLength(1);
     await Promise.all([mine.close(), other.close()]);
   });

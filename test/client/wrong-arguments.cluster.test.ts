@@ -1,5 +1,5 @@
 /** An argument of another type is converted, or fails only its call, alike on each transport. */
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { connect, put, type Client } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
@@ -52,7 +52,7 @@ const CALLS: readonly (readonly [string, string, Call])[] = [
   ['once', 'string', (client, key) => client.put('a', '1', { once: { key } })],
   ['prefix', 'string', (client, prefix) => client.list({ prefix })],
   ['limit', 'number', (client, limit) => client.list({ limit })],
-  ['cursor', 'string', (client, cursor) => client.list({ cursor })],
+  ['cursor', 'string', (client, cursor) => client.list({ prefix: '', cursor })],
   ['key of a watch', 'string', async (client, key) => client.watch({ key }).ready()],
   ['prev of a watch', 'boolean', async (client, prev) => client.watch({ prev }).ready()],
   ['filter', 'string', async (client, filter) => client.watch({ filter }).ready()],
@@ -126,9 +126,9 @@ test.each([42, 43n, 1.5, { toString: () => '65a1' }, Buffer.from('id')])(
       expect([leader.value, client.barrier(name, 1).name]).toEqual([text, text]);
       await client.semaphore(name, 2);
       expect(await client.locks.list({ prefix: name })).toMatchObject([{ name: text }]);
-      expect(await client.locks.break(name, { token: loose(null) })).toBe(1);
+      expect(await client.locks.break(name)).toBe(1);
       expect(await client.counter(name).add(1, { once: { key: name } })).toBe(1);
-      expect(await client.counter(text).add(1, { once: { key: loose(null) } })).toBe(at + 2);
+      expect(await client.counter(text).add(1)).toBe(at + 2);
     }
   },
 );
@@ -139,15 +139,14 @@ test('a value that names nothing, or that many others share, is no name', async 
   }
 });
 
-test('numbers, flags and ids in another type mean the same, and unknown options mean nothing', async () => {
-  vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+test('numbers, flags and ids in another type mean the same', async () => {
   for (const client of clients) {
     const { id } = await client.lease();
     const { revision } = await client.put('l/1', 'old');
     await client.put('l/2', '', { lease: loose(BigInt(id)) });
     expect(await client.put('l/1', 'new', { prev: loose('true') })).toMatchObject({ prev: { value: 'old' } });
     expect(await client.put('l/1', 'new', { prev: loose('false') })).not.toHaveProperty('prev');
-    const options = Object.freeze({ revision: String(revision), limit: 'none', filter: () => true });
+    const options = Object.freeze({ revision: String(revision) });
     expect(await client.get('l/1', loose(options))).toMatchObject({ value: 'old' });
     expect(await client.list({ prefix: 'l/', limit: loose('1') })).toMatchObject({ count: 2, entries: [{}] });
     await client.revoke(loose(Number(id)));

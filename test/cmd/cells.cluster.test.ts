@@ -105,9 +105,9 @@ test('`cells of` prints the endpoints of the cell in which a program stores a na
 test('a command for one cluster does not take all cells silently', async () => {
   const { code, stderr } = await inProcess(['get', 'a', '--endpoints', `${a};${b}`]);
   expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('has several cells') });
-  // The missing argument ends the command before it calls the default endpoints.
-  const { stderr: warning } = await inProcess(['shards', 'list', '--all'], { KVORUM_CELLS: `${a};${b}` });
-  expect(warning).toContain('this command ignores KVORUM_CELLS');
+  // If the variable were ignored, the missing argument would end the command before any call.
+  const { stderr: refusal } = await inProcess(['shards', 'list', '--all'], { KVORUM_CELLS: `${a};${b}` });
+  expect(refusal).toContain('KVORUM_CELLS is set, but this command calls only one cluster');
 });
 
 test('a restored cell keeps its place, and is refused beside its original', async () => {

@@ -211,7 +211,7 @@ describe('values', () => {
     ['1.5s', 1500],
     ['5m', 300_000],
     ['1h', 3_600_000],
-    ['40', 40],
+    ['40ms', 40],
   ])('duration %s', (text, expected) => {
     expect(duration(0, 3_600_000)(text, context)).toBe(expected);
   });
@@ -335,7 +335,7 @@ describe('values', () => {
 
 describe('texts as people type them', () => {
   const TYPED = {
-    keep: option({ flags: '', description: '', parse: duration(0, 1e9, { unit: 'h', leastMs: 10_000 }), fallback: 0 }),
+    keep: option({ flags: '', description: '', parse: duration(0, 1e9), fallback: 0 }),
     timeout: option({ flags: '', description: '', parse: duration(1, 60_000), fallback: 1 }),
     wait: option({ flags: '', description: '', parse: wait, fallback: 0 }),
     isOn: option({ flags: '', description: '', parse: flag, fallback: false }),
@@ -350,22 +350,19 @@ describe('texts as people type them', () => {
       workingDirectory: '/',
     });
 
-  test('a number without a unit that is implausibly short keeps its meaning, and shows both readings', () => {
-    const { values, warnings } = resolveIn({ KVORUM_KEEP: '24', KVORUM_TIMEOUT: ' "5" ', KVORUM_WAIT: '60' });
-    expect(values).toMatchObject({ keep: 24, timeout: 5, wait: 60 });
-    expect(warnings).toEqual([
-      'KVORUM_KEEP: "24" means 24 ms, because it has no unit. For 24 hours, write 24h. For milliseconds, write 24ms',
-      expect.stringContaining('means 5 ms, because it has no unit. For 5 seconds, write 5s'),
-      expect.stringContaining('For 60 seconds, write 60s'),
-    ]);
-  });
-
-  test.for([{ KVORUM_KEEP: '0' }, { KVORUM_KEEP: '24ms' }, { KVORUM_KEEP: '60000' }, { KVORUM_TIMEOUT: '250' }])(
-    '%o causes no warning',
+  test.for([{ KVORUM_KEEP: '24' }, { KVORUM_KEEP: '60000' }, { KVORUM_TIMEOUT: ' "5" ' }, { KVORUM_WAIT: '1.5' }])(
+    '%o is refused, because it has no unit',
     (environment) => {
-      expect(resolveIn(environment as Record<string, string>).warnings).toEqual([]);
+      expect(() => resolveIn(environment as Record<string, string>)).toThrow(
+        /^KVORUM_.* needs a unit: write [\d.]+ms/u,
+      );
     },
   );
+
+  test('0 needs no unit', () => {
+    const { values } = resolveIn({ KVORUM_KEEP: '0', KVORUM_WAIT: '0', KVORUM_TIMEOUT: '24ms' });
+    expect(values).toMatchObject({ keep: 0, wait: 0, timeout: 24 });
+  });
 
   test('flags and choices may have any case, quotes and spaces', () => {
     const { values } = resolveIn({ KVORUM_IS_ON: '"True"\r', KVORUM_LEVEL: ' DEBUG' });

@@ -248,27 +248,14 @@ describe('usage errors: exit code 2, one line with the error, one line with the 
     }
   });
 
-  test('a duration without a unit that is implausibly short: one warning, also in the log of a node', async () => {
-    const node = await FakeNode.start();
-    try {
-      const { stderr } = await inProcess(['get', 'a', '--timeout', '90'], { KVORUM_ENDPOINTS: node.url });
-      expect(stderr.match(/^kvorum: warning: --timeout: "90" means 90 ms.* write 90s/gmu)).toHaveLength(1);
-    } finally {
-      await node.close();
-    }
-    // A file as the data directory ends the start.
-    const { stderr } = await kvorum([
-      'start',
-      '--keep-history',
-      '24',
-      '--heartbeat',
-      '50',
-      '--data-dir',
-      import.meta.filename,
-    ]);
-    expect(stderr.split('\n').filter((line) => line.includes('has no unit'))).toEqual([
-      expect.stringMatching(/^\{.*--keep-history.* means 24 ms.* For 24 hours, write 24h/u),
-    ]);
+  test('a duration without a unit', async () => {
+    expect(await inProcess(['get', 'a', '--timeout', '90'], {})).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('--timeout: "90" needs a unit: write 90ms, 90s'),
+    });
+    // If the option were accepted, a file as the data directory would end the start.
+    const { stderr } = await kvorum(['start', '--keep-history', '24', '--data-dir', import.meta.filename]);
+    expect(stderr).toContain('--keep-history: "24" needs a unit');
   });
 
   test('a cluster without a secret, a cluster without this node', async () => {

@@ -86,31 +86,18 @@ test('files of etcdctl and Consul are imported, and keep the present content typ
   expect(await client.get('consul/a')).toMatchObject({ value: 'new', contentType: 'text/x-own' });
 });
 
-test('a list without flags that may be plain text is imported as base64, with a warning', async () => {
+test('a list without flags is refused, because its values may be plain text', async () => {
   const list = (fields: object): string => JSON.stringify([{ key: 'list/stage', value: btoa('dev'), ...fields }]);
-  expect(await importing(list({}))).toMatchObject({
-    code: 0,
-    stdout: 'created 1\n',
-    stderr: expect.stringContaining('warning: the values are read as base64, but may be plain text'),
-  });
+  expect(await importing(list({}))).toMatchObject({ code: 2, stderr: expect.stringContaining('add "flags": 0') });
+  expect(await client.get('list/stage')).toBeNull();
+  expect(await importing(list({ flags: 0 }))).toMatchObject({ code: 0, stdout: 'created 1\n' });
   expect((await client.get('list/stage'))?.value).toBe('dev');
-  expect((await importing(list({ flags: 0 }))).stderr).not.toContain('warning');
 });
 
-test('a file of Consul needs no flags, unless a value is not the base64 of a text', () => {
-  const parse = (entry: object): unknown => parseKeyFile(Buffer.from(JSON.stringify([{ key: 'a', ...entry }])));
-  expect(parse({ value: 'bmV3' })).toMatchObject({ keys: [{ value: 'bmV3' }], flagged: 0, mayBePlainText: false });
-  for (const value of ['true', 'WARN', 'TRUE']) {
-    expect(() => parse({ value }), value).toThrow('add "flags": 0');
-    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }] });
-  }
-  for (const value of ['UTF8', 'RUNS', 'ABcd']) {
-    expect(parse({ value }), value).toMatchObject({ keys: [{ value }], mayBePlainText: true });
-    expect(parse({ value, flags: 0 })).toMatchObject({ keys: [{ value }], mayBePlainText: false });
-  }
-  // One value that nobody would type decides for the file.
-  const list = ['T05F', 'aG9zdA=='].map((value) => ({ key: value, value }));
-  expect(parseKeyFile(Buffer.from(JSON.stringify(list)))).toMatchObject({ keys: { length: 2 }, mayBePlainText: false });
+test('a file with keys of a scoped kit is refused, because their steps would run again', async () => {
+  const file = JSON.stringify({ entries: [{ key: 'shop/kit/s/orders/f/1', value: '{}' }] });
+  expect(await importing(file)).toMatchObject({ code: 2, stderr: expect.stringContaining('a key of the kit') });
+  expect(await client.count({ prefix: 'shop/kit/' })).toBe(0);
 });
 
 test('a file with a byte order mark, CRLF or UTF-16 has the same keys', () => {
@@ -130,7 +117,7 @@ test.each([
   ['is no output of', '{"a": "1"}'],
   ['only one page', '{"entries": [], "nextCursor": "x"}'],
   ['without --limit', OF_ETCD.replace('"count"', '"more":true,"count"')],
-  ['If the values are plain text', '[{"key": "a", "value": "true"}]'],
+  ['If they are plain text', '[{"key": "a", "value": "true"}]'],
   ['entry 131 ("good/0"): entry 1 has the same key', fileOf(...GOOD, GOOD[0])],
   ['"value" is missing', fileOf(...GOOD, { key: 'x' })],
   ['"value" must be text', fileOf(...GOOD, { key: 'x', value: 5 })],
@@ -161,8 +148,8 @@ test('a dry run lists the changes, and a key that is written after the compariso
   expect(await listed('dry/')).toBe('dry/a\tlater\ndry/b\tnew\n');
 });
 
-test('a cut list in JSON, and an empty value from standard input, say so on standard error', async () => {
-  expect(await run(['put', 'cut/a'])).toMatchObject({ code: 0, stderr: expect.stringContaining('input is empty') });
-  expect(await run(['put', 'cut/b', ''])).toMatchObject({ code: 0, stderr: '' });
+test('empty standard input is refused as a value, and a cut list in JSON says so on standard error', async () => {
+  expect(await run(['put', 'cut/c'])).toMatchObject({ code: 2, stderr: expect.stringContaining('input is empty') });
+  for (const key of ['cut/a', 'cut/b']) expect(await run(['put', key, ''])).toMatchObject({ code: 0, stderr: '' });
   expect((await run(['ls', 'cut/', '--limit', '1', '-o', 'json'])).stderr).toContain('1 of 2 keys');
 });

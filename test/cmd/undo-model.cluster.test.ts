@@ -78,7 +78,7 @@ test(`undos leave the keys as the model does (seed ${TEST_SEED})`, { timeout: 12
     const usesSnapshot = index % 2 === 1;
     if (usesSnapshot) expect((await inProcess(['snapshot', 'save', snapshot, '--endpoints', node.url!])).code).toBe(0);
     const start = index % 5 === 0 ? '' : random.pick(PREFIXES);
-    await node.deleteRange(start === '' ? { start: '', end: null } : { prefix: keyToBytes(start) });
+    await node.deleteRange(start === '' ? { all: true } : { prefix: keyToBytes(start) });
     await writeSome(random.between(0, 40));
 
     const [now, overwrite] = [await read(), random.chance(0.5)];

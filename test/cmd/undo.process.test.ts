@@ -245,7 +245,7 @@ test('an undo that fills the quota and drops its own history continues when ther
 test('under a policy, an undo needs the permissions of its keys and no role', async () => {
   const own = await ownNode({ secret: 'correct horse battery' });
   for (const key of ['orders/1', 'orders/2', 'stock/1', 'hidden/1']) await own.put(key, 'v');
-  const revision = String((await own.deleteRange({ start: '', end: null })).revision - 1);
+  const revision = String((await own.deleteRange({ all: true })).revision - 1);
   await accessOf(own)!.apply({ enforce: true, principals: { orders: { write: ['orders/'], read: ['stock/'] } } });
   const { token } = await accessOf(own)!.createToken('orders');
   const undo = (...keys: string[]): Promise<Ended> =>

@@ -1,6 +1,7 @@
 /**
  * An option that is `undefined` counts as absent, so that programs can pass on what may be unset,
  * such as `process.env.KVORUM_SECRET`, also with TypeScript's `exactOptionalPropertyTypes`.
+ * The exceptions are the options that limit a call, such as a condition or a prefix.
  */
 import { afterAll, beforeAll, expect, expectTypeOf, test } from 'vitest';
 
@@ -15,7 +16,7 @@ type Strict<T> = T extends unknown
   ? { [K in keyof T]-?: object extends Pick<T, K> ? (undefined extends Required<T>[K] ? never : K) : never }[keyof T]
   : never;
 
-test('no option refuses undefined', () => {
+test('only the options that limit a call refuse undefined', () => {
   expectTypeOf<Strict<{ a?: string; b?: string | undefined; c: string }>>().toEqualTypeOf<'a'>();
 
   expectTypeOf<Strict<embedded.NodeOptions>>().toBeNever();
@@ -39,11 +40,11 @@ test('no option refuses undefined', () => {
 
   expectTypeOf<Strict<client.ConnectOptions>>().toBeNever();
   expectTypeOf<Strict<client.BackoffOptions>>().toBeNever();
-  expectTypeOf<Strict<client.PutOptions>>().toBeNever();
+  expectTypeOf<Strict<client.PutOptions>>().toEqualTypeOf<'condition'>();
   expectTypeOf<Strict<client.ReadOptions>>().toBeNever();
-  expectTypeOf<Strict<client.ListOptions>>().toBeNever();
-  expectTypeOf<Strict<client.WriteOptions>>().toBeNever();
-  expectTypeOf<Strict<client.WatchOptions>>().toBeNever();
+  expectTypeOf<Strict<client.ListOptions>>().toEqualTypeOf<'prefix'>();
+  expectTypeOf<Strict<client.WriteOptions>>().toEqualTypeOf<'condition'>();
+  expectTypeOf<Strict<client.WatchOptions>>().toEqualTypeOf<'key' | 'prefix'>();
   expectTypeOf<Strict<client.LeaseOptions>>().toBeNever();
   expectTypeOf<Strict<client.LockOptions>>().toBeNever();
   expectTypeOf<Strict<client.SemaphoreOptions>>().toBeNever();
@@ -97,11 +98,11 @@ afterAll(() => node.close());
 
 test('a node takes unset options of its calls for absent', async () => {
   const call = { timeoutMs: undefined, signal: undefined };
-  const write = { ...call, once: undefined, condition: undefined, prev: undefined };
+  const write = { ...call, once: undefined, prev: undefined };
   await node.put('a', '1', { ...write, contentType: undefined, lease: undefined });
   const { entry } = await node.get('a', { ...call, consistency: undefined, revision: undefined });
   expect(entry).toMatchObject({ version: 1, contentType: null });
-  const span = { prefix: undefined, start: undefined, end: undefined };
+  const span = { start: undefined, end: undefined };
   const page = { limit: undefined, cursor: undefined, keysOnly: undefined, countOnly: undefined };
   expect(await node.list({ ...call, ...span, ...page })).toMatchObject({ count: 1 });
   const seat = { lease: undefined, ttlMs: undefined, waitMs: undefined, keepPlace: undefined, owner: undefined };
@@ -119,16 +120,15 @@ const CLIENTS = {
 test.each(Object.entries(CLIENTS))('the %s client takes unset options for absent', async (_, connect) => {
   const kvorum = connect();
   const call = { timeout: undefined, signal: undefined, once: undefined };
-  await kvorum.put('b', '1', { ...call, condition: undefined, prev: undefined, lease: undefined });
+  await kvorum.put('b', '1', { ...call, prev: undefined, lease: undefined });
   expect(await kvorum.get('b', { consistency: undefined, revision: undefined })).toMatchObject({ value: '1' });
   const written = client.put('b', '2', { lease: undefined, prev: undefined, contentType: undefined });
-  expect(await kvorum.txn({ if: undefined, then: [written], else: undefined })).toMatchObject({ succeeded: true });
+  expect(await kvorum.txn({ then: [written], else: undefined })).toMatchObject({ succeeded: true });
   const lock = await kvorum.lock('b', { ttl: undefined, wait: undefined, lease: undefined, mode: undefined });
   await lock.release();
   const term = await kvorum.election('b').campaign({ value: undefined, wait: undefined, ttl: undefined });
   await term.resign();
   const watch = kvorum.watch({
-    key: undefined,
     prefix: 'b',
     from: undefined,
     filter: undefined,

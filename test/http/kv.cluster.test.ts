@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import { serve } from '../support/http/wire.ts';
@@ -271,8 +271,8 @@ test('puts with the same TTL share a lease, also those that are refused', async 
   expect(leases.size).toBe(1);
   expect(grants()).toMatchObject([{ options: { ttlMs: 4_005_000 } }]);
 
-  // An operator has revoked it.
-  await node.leases.revoke([...leases][0]!);
+  // A restore has ended it.
+  vi.spyOn(node, 'put').mockRejectedValueOnce(new KvorumError('ERR_LEASE_NOT_FOUND', 'the lease has ended'));
   expect((await put('/v1/kv/a?ttl=1h', 'y')).status).toBe(200);
   await put('/v1/kv/a?ttl=2h', 'z');
   expect(grants()).toHaveLength(3);

@@ -1,4 +1,5 @@
 /** The function of `withFence` cannot tell its handle from the connection. ORMs: suites/orm. */
+import { AsyncResource } from 'node:async_hooks';
 import { DatabaseSync } from 'node:sqlite';
 import pg from 'pg';
 import Cursor from 'pg-cursor';
@@ -6,7 +7,7 @@ import postgres from 'postgres';
 import postgres3 from 'postgres-3';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 
-import { FENCE_SQL, withFence } from '../../src/client/index.ts';
+import { checkFence, claimFence, FENCE_SQL, withFence } from '../../src/client/index.ts';
 import { needs } from '../support/needs.ts';
 import { BOOK, compareSides, objectActs, OWN_ERROR, sqliteSide, type Side } from './handle-programs.ts';
 import { PostgresServer } from '../support/processes/postgres.ts';
@@ -130,6 +131,23 @@ describe('PostgreSQL', needs('postgres'), () => {
     expect([...(await sql.unsafe(ROWS))]).toEqual([{ n: 1 }]);
   });
 
+  test.for(DRIVERS)(
+    'checkFence refuses a transaction of postgres only in version 3 (%s)',
+    async ([version, driver]) => {
+      const sql = await openPostgres(driver);
+      await claimFence(sql, HOLDER);
+      const outcomes = [await sql.begin((tx) => checkFence(tx, HOLDER)).catch(String)];
+      const reserved = await sql.reserve();
+      await reserved.unsafe('begin');
+      outcomes.push(await checkFence(reserved, HOLDER).catch(String));
+      await reserved.unsafe('rollback');
+      reserved.release();
+      const expected: unknown = version === '3' ? expect.stringContaining('use withFence()') : undefined;
+      expect(outcomes).toEqual([expected, expected]);
+      await withFence(sql, HOLDER, (own) => checkFence(own, HOLDER));
+    },
+  );
+
   test('a batch of postgres cannot leave the fence', async () => {
     const sql = await openPostgres(postgres);
     const batch = (texts: readonly string[]): Promise<unknown> =>
@@ -157,7 +175,7 @@ describe('PostgreSQL', needs('postgres'), () => {
     { end: 'returns', next: { name: 'other', token: 1 } },
   ];
 
-  test.for(SUCCESSIONS.slice(1))(
+  test.for(SUCCESSIONS)(
     'a late branch of a function that $end is refused during the next function ($next.name)',
     async ({ end, next }) => {
       const pool = (await openPg(true)) as pg.Pool;
@@ -176,10 +194,8 @@ describe('PostgreSQL', needs('postgres'), () => {
   );
 
   test.for(SUCCESSIONS)(
-    'a queue that began in a function that $end runs the statements of the next function ($next.name)',
+    'a queue that began in a function that $end runs the bound jobs of the next function ($next.name)',
     async ({ end, next }) => {
-      const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
-      onTestFinished(() => warn.mockRestore());
       const pool = (await openPg(true)) as pg.Pool;
       const job = Promise.withResolvers<() => unknown>();
       let done: Promise<unknown>;
@@ -187,10 +203,8 @@ describe('PostgreSQL', needs('postgres'), () => {
         done = job.promise.then((run) => run());
         if (end === 'throws') throw OWN_ERROR;
       }).catch(String);
-      await withFence(pool, next, (own) => (job.resolve(() => own.query(INSERT, [1])), done));
+      await withFence(pool, next, (own) => (job.resolve(AsyncResource.bind(() => own.query(INSERT, [1]))), done));
       expect((await pool.query(ROWS)).rows).toEqual([{ n: 1 }]);
-      // With the same handle, the job could also be a write that nobody has awaited.
-      expect(warn).toHaveBeenCalledTimes(Number(end === 'returns' && next === HOLDER));
     },
   );
 

@@ -1,8 +1,8 @@
-/** A fence that raises the isolation level warns of a lock, which its snapshot would not follow. */
+/** A fence that raises the isolation level refuses a lock, which its snapshot would not follow. */
 import pg from 'pg';
 import postgres from 'postgres';
 import postgres3 from 'postgres-3';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { runFenced } from '../../src/client/fence/fenced-transaction.ts';
 import { FENCE_SQL } from '../../src/client/index.ts';
@@ -59,42 +59,46 @@ describe('PostgreSQL', needs('postgres'), () => {
   afterAll(() => server.stop());
 
   describe.for(Object.entries(DRIVERS))('%s', ([name, driver]) => {
-    /** Runs `work` twice on a new pool. */
-    async function warningsOf(work: (handle: never) => unknown, level = 'read committed', detectsWriters = true) {
-      const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    /** Runs `work` twice on a new pool. Resolves with the errors. */
+    async function errorsOf(work: (handle: never) => unknown, level = 'read committed', detectsWriters = true) {
       const db = driver.open(server.url, level);
-      try {
-        for (let round = 0; round < 2; round++) await runFenced(db, { name, token: 1 }, work, { detectsWriters });
-        return warn.mock.calls.map(([text]) => text);
-      } finally {
-        warn.mockRestore();
-        await db.end();
+      const errors: string[] = [];
+      for (let round = 0; round < 2; round++) {
+        const running = Promise.try(() => runFenced(db, { name, token: 1 }, work, { detectsWriters }));
+        await running.catch((error: unknown) => errors.push(String(error)));
       }
+      await db.end();
+      return errors;
     }
-    const WARNING = [expect.stringContaining('`soleWriter: true`')];
+    const REFUSALS = [1, 2].map((): unknown => expect.stringContaining('`soleWriter: true`'));
 
-    test('each kind of lock causes one warning', async () => {
-      for (const text of LOCKING) expect(await warningsOf((db) => driver.send(db, text)), text).toEqual(WARNING);
+    test('a refusal that the function catches still fails the transaction', async () => {
+      const work = (db: never): unknown => Promise.try(() => driver.send(db, LOCKING[0]!)).catch(String);
+      expect(await errorsOf(work)).toEqual(REFUSALS);
     });
 
-    test('strings, comments and the check of the fence cause no warning', async () => {
+    test('each kind of lock is refused', async () => {
+      for (const text of LOCKING) expect(await errorsOf((db) => driver.send(db, text)), text).toEqual(REFUSALS);
+    });
+
+    test('strings, comments and the check of the fence pass', async () => {
       const work = async (db: never): Promise<void> => {
         for (const text of HARMLESS) await driver.send(db, text);
       };
-      expect(await warningsOf(work)).toEqual([]);
+      expect(await errorsOf(work)).toEqual([]);
     });
 
-    test('a lock causes no warning at the level that the program has chosen', async () => {
+    test('a lock passes at the level that the program has chosen', async () => {
       const work = (db: never): unknown => driver.send(db, LOCKING[0]!);
-      for (const level of ['repeatable read', 'serializable']) expect(await warningsOf(work, level)).toEqual([]);
-      expect(await warningsOf(work, 'read committed', false)).toEqual([]);
+      for (const level of ['repeatable read', 'serializable']) expect(await errorsOf(work, level)).toEqual([]);
+      expect(await errorsOf(work, 'read committed', false)).toEqual([]);
     });
 
     if (name === 'pg') return;
-    test('a lock in a fragment or savepoint causes the warning', async () => {
+    test('a lock in a fragment or savepoint is refused', async () => {
       const work = (sql: postgres.TransactionSql): unknown =>
         sql.savepoint((inner) => inner`select from courses where seats = ${3} ${inner`for update`}`);
-      expect(await warningsOf(work)).toEqual(WARNING);
+      expect(await errorsOf(work)).toEqual(REFUSALS);
     });
   });
 });

@@ -1,5 +1,5 @@
 import { DatabaseSync } from 'node:sqlite';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { postgres, runInContext, service, sqlite, topic } from '../../src/kit/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
@@ -88,11 +88,9 @@ test('a database that the kit cannot use, and a topic without a list, are refuse
   db.close();
 });
 
-test('a retention that is a small number causes a warning with both readings', () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
-  for (const keepRuns of [30, 0, '30ms', 60_000]) service('payments', { keepRuns, cluster: 'http://127.0.0.1:1' });
-  expect(warn.mock.calls.map(([message]) => message)).toEqual([
-    expect.stringMatching(/keepRuns .* means 30 ms.* For 30 days, write 30d/u),
-  ]);
+test.for(['keepRuns', 'outboxRetention'])('%s needs a unit, unless it is 0', (name) => {
+  const declare = (value: unknown): unknown => service('payments', { [name]: value, cluster: 'http://127.0.0.1:1' });
+  for (const value of [30, '30', 60_000])
+    expect(() => declare(value)).toThrow(`${name} needs a unit: write ${value}ms`);
+  for (const value of [0, '30ms', '2d']) expect(() => declare(value)).not.toThrow();
 });

@@ -1,4 +1,4 @@
-/** A service works with a client of any codec, and its runs stay in the form that 0.9.0 stored. */
+/** A service stores text, and still opens the runs that a codec of its client has encoded. */
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { z } from 'zod';
@@ -65,6 +65,13 @@ async function publishFrom(client: Client, id: string): Promise<void> {
   await cluster.run(producer.close());
 }
 
+/** Leaves the keys of a service that 0.10.0 has started with a custom codec. */
+async function startedBefore(codec: Codec<string>): Promise<void> {
+  const earlier = simService(cluster, 'orders', { cluster: asInRelease(codec) });
+  await cluster.run(earlier.start());
+  await cluster.run(earlier.close());
+}
+
 /** Returns the first characters of the values that flows have stored. */
 async function formsOfRuns(): Promise<Set<string>> {
   const { entries } = await cluster.run(cluster.client().with(bytes).list({ prefix: 'kit/s/orders/f/' }));
@@ -95,19 +102,14 @@ test.for(Object.keys(VIEWS))(
   },
 );
 
-test.for([
-  ['json', '"', 1],
-  ['string', '"', 1],
-  ['bytes', '{', 0],
-  ['typed', '{', 0],
-] as const)('with a %s client, runs begin with %s, and there are %i warnings', async ([name, form, count]) => {
+test.for(Object.keys(VIEWS))('with a %s client, runs are stored as plain JSON', async (name) => {
   cluster = await simCluster({ nodes: 1 });
   const { orders, checkout } = await startOrders(VIEWS[name]!(cluster.client()));
   for (const id of ['open', 'ended']) await cluster.run(orders.startRun(checkout, id, 'book'));
   for (const id of ['ended', 'early']) await cluster.run(orders.send(checkout, id, 'paid', 3));
   await cluster.advance('5s');
-  expect(await formsOfRuns()).toEqual(new Set([form]));
-  expect(warnings).toEqual(Array.from({ length: count }, () => expect.stringContaining('client.with(text)')));
+  expect(await formsOfRuns()).toEqual(new Set(['{']));
+  expect(warnings).toEqual([]);
 });
 
 test('a service on cells with JSON clients gets its events, and starts from the copies of its settings', async () => {
@@ -178,6 +180,7 @@ test.for(['with', 'without'])(
   'a custom codec causes no errors of events and settings, %s a database',
   async (variant) => {
     cluster = await simCluster({ nodes: 1 });
+    await startedBefore(hex);
     using connection = new DatabaseSync(':memory:');
     const db = variant === 'with' ? sqlite(connection, { environment: kitEnvironment(cluster) }) : undefined;
     for (const id of ['1', '2']) {
@@ -215,6 +218,7 @@ test.for(Object.entries({ hex, lenient, envelope }))(
   'a publisher with the codec %s restarts, and relays its own events and those of a text client',
   async ([, codec]) => {
     cluster = await simCluster({ nodes: 1 });
+    await startedBefore(codec as Codec<string>);
     const log: string[] = [];
     const billing = simService(cluster, 'billing');
     billing.on(placed, ({ data }) => void log.push(data.id));
@@ -247,6 +251,7 @@ test.for(['this', 'an earlier'])(
   'a custom codec encodes inputs, results and messages, with a client of %s release',
   async (release) => {
     cluster = await simCluster({ nodes: 1 });
+    await startedBefore(hex);
     const client = cluster.client().with({ ...hex });
     if (release === 'an earlier') Object.assign(client, { codecForKit: undefined });
     const failedParts = new Set<string>();
@@ -269,3 +274,30 @@ test.for(['this', 'an earlier'])(
     expect([...failedParts]).toEqual([]);
   },
 );
+
+test('a new service refuses a custom codec, and stores nothing', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  for (const producer of [false, true]) {
+    const orders = simService(cluster, 'orders', { cluster: cluster.client().with(hex) });
+    await expect(cluster.run(orders.start({ producer }))).rejects.toMatchObject({ code: 'ERR_CONFIG' });
+  }
+  expect(await cluster.run(cluster.client().count({ prefix: 'kit/' }))).toBe(0);
+});
+
+test('a service that keeps its custom codec refuses tx.start and tx.send, which would store clear text', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  await startedBefore(hex);
+  using connection = new DatabaseSync(':memory:');
+  const db = sqlite(connection, { environment: kitEnvironment(cluster) });
+  const { orders, checkout } = await startOrders(cluster.client().with(hex), db);
+  for (const call of [
+    () => orders.tx((tx) => tx.start(checkout, '1', 'secret')),
+    () => orders.tx((tx) => tx.send(checkout, '1', 'paid', 'secret')),
+    () => orders.transact((tx) => tx.start(checkout, '1', 'secret')),
+    () => orders.transact((tx) => tx.send(checkout, '1', 'paid', 'secret')),
+  ]) {
+    await expect(cluster.run(call())).rejects.toThrow('would bypass the custom codec');
+  }
+  expect(await formsOfRuns()).toEqual(new Set());
+  await cluster.run(orders.close());
+});

@@ -34,11 +34,6 @@ export interface CallerOptions extends RetryOptions {
 /** Makes one attempt. Several attempts of a call may be pending at once. */
 export type Send<T> = (transport: ClientTransport, attempt: Attempt) => Promise<T>;
 
-/** Sees each write of a client, and calls `run` with a `send` of its own. */
-export interface WriteObserver {
-  observe<T>(send: Send<T>, run: (send: Send<T>) => Promise<T>): Promise<T>;
-}
-
 /** Longest time for which a retry waits for the other addresses of a name. */
 const LOOKUP_WAIT_MS = 500;
 const CLUSTER_REFRESH_MS = 5000;
@@ -94,8 +89,6 @@ export class Caller {
   readonly options: CallerOptions;
   /** A call has succeeded, so the endpoints are right, and silence is an outage. */
   hasAnswered = false;
-  /** Set by entities, whose cache must not hide a write. */
-  writeObserver: WriteObserver | undefined;
   readonly #hedging: Hedging;
   /** Each class of calls has its own seats, so that it never waits behind another class. */
   readonly #seats: Readonly<Record<'short' | 'stream' | 'release', Seats>>;
@@ -134,12 +127,7 @@ export class Caller {
    * Rejects with the error of the last attempt, whose `outcome` covers all attempts. Rejects with
    * the reason of the signal, or with ERR_CLOSED if the client is closed.
    */
-  run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
-    if (kind !== 'write' || this.writeObserver === undefined) return this.#run(kind, options, send);
-    return this.writeObserver.observe(send, (observed) => this.#run(kind, options, observed));
-  }
-
-  async #run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
+  async run<T>(kind: CallKind, options: RunOptions, send: Send<T>): Promise<T> {
     this.#throwIfClosed(options);
     throwIfAborted(options.signal);
     const call = new OpenCall(this, kind, options);
@@ -556,7 +544,7 @@ export class Caller {
 export type Calls = Pick<
   Caller,
   'run' | 'pause' | 'waitFor' | 'reportBroken' | 'closing' | 'environment' | 'options' | 'stop' | 'close'
-> & { readonly hasAnswered?: boolean; writeObserver?: WriteObserver | undefined };
+> & { readonly hasAnswered?: boolean };
 
 function noAnswer({ transport }: Endpoint, budgetMs: number): KvorumError {
   return new KvorumError('ERR_TIMEOUT', `no answer from ${transport.endpoint} within ${Math.round(budgetMs)} ms`, {

@@ -3,10 +3,6 @@
  * is the lock `'42'`. Only a value with one clear meaning is converted, before any transport sees
  * it. Any other value is returned as it is, and the check of its type refuses it.
  */
-import { warn } from '../../base/warning.ts';
-
-let hasWarned = false;
-let hasWarnedOfFields = false;
 
 /** Text of a number, a flag, or an object that has a text of its own, such as an ObjectId. */
 export function asText<T>(value: T): T | string {
@@ -51,38 +47,20 @@ export function isOnceKey(once: unknown): once is string {
   return typeof once === 'string' && once.length > 0 && once.length <= 255;
 }
 
-export function warnOfMissingKey(problem: string): void {
-  if (!hasWarned) warn(`${problem}, so a write that you repeat is applied again`);
-  hasWarned = true;
-}
-
-/** 0.8.0 has dropped all other fields, and a `ttl` meant as seconds would end a record early. */
-function withTextKey({ key, request, ...others }: Readonly<Record<string, unknown>>): object {
-  const ignored = Object.keys(others).filter((name) => others[name] !== undefined);
-  if (ignored.length > 0 && !hasWarnedOfFields) {
-    hasWarnedOfFields = true;
-    warn(`once.key is not a string, so once.${ignored[0]} is ignored: convert the key with String()`);
-  }
-  return { key: asText(key), ...(request !== undefined && { request }) };
-}
-
-/** Converts the loose values among the options, and hides those that are not in `known`. */
+/** Converts the loose values among the options. `known`: the names of the call's options. */
 export function convertOptions(options: Readonly<Record<string, unknown>>, known: object): object {
   let changes: Record<string, unknown> | undefined;
   for (const name in TYPES) {
     const value = options[name] ?? null;
     if (value === null || typeof value === TYPES[name] || (name === 'lease' && typeof value === 'object')) continue;
-    (changes ??= {})[name] = name in known ? CONVERSIONS[TYPES[name]!](value) : undefined;
+    (changes ??= {})[name] = CONVERSIONS[TYPES[name]!](value);
   }
   const once = options['once'] as { readonly key?: unknown } | string | boolean | null | undefined;
   const key = typeof once === 'object' ? once?.key : undefined;
-  // As the text `null` or `false`, a missing key would make all such writes repeat the first one.
-  if (key === null) {
-    warnOfMissingKey('once.key is null');
-    (changes ??= {})['once'] = undefined;
-  } else if (typeof key !== 'boolean' && asText(key) !== key) {
-    (changes ??= {})['once'] = withTextKey(once as Readonly<Record<string, unknown>>);
-  } else if (isOnceKey(once) && (known as { readonly once?: unknown }).once === 1) {
+  // As the text `false`, a missing key would make all such writes repeat the first one.
+  if (typeof key !== 'boolean' && asText(key) !== key && (once as { readonly ttl?: unknown }).ttl === undefined) {
+    (changes ??= {})['once'] = { ...(once as object), key: asText(key) };
+  } else if (isOnceKey(once) && (known as { readonly once?: { readonly ttl?: 1 } }).once?.ttl === undefined) {
     // `transact` has further fields in `once`, and reads a string itself, without this slow copy.
     (changes ??= {})['once'] = { key: once };
   }

@@ -2,7 +2,7 @@
 import { durationMs } from '../../base/duration-option.ts';
 import { invalidOption } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
-import { isOnceKey, TYPES, warnOfMissingKey } from './loose-values.ts';
+import { isOnceKey, TYPES } from './loose-values.ts';
 
 /**
  * Throws ERR_INVALID_ARGUMENT for an option of another type, or text that UTF-8 cannot encode. Each
@@ -22,12 +22,18 @@ export function checkType(name: string, value: unknown, type: string): void {
   }
 }
 
-/** A missing header may be the empty string, and a number may be a flag, so neither is a key. */
+/**
+ * Throws ERR_INVALID_ARGUMENT for a value that is no key, because a repetition would be applied
+ * again. A missing header may be the empty string or null, and a number may be a flag.
+ */
 export function onceOf(once: CallOptions['once']): { readonly key: string } | false | undefined {
-  if (once === undefined || once === false || typeof once === 'object') return once;
+  if (once === undefined || once === false) return once;
   if (isOnceKey(once)) return { key: once };
-  warnOfMissingKey('once is not a string of 1 to 255 characters');
-  return undefined;
+  if (typeof once !== 'object' || once === null) {
+    throw invalidOption('once', 'must be a string of 1 to 255 characters, { key } or false');
+  }
+  checkType('once.key', once.key, 'string');
+  return once;
 }
 
 /** Throws ERR_INVALID_ARGUMENT for an invalid option. */
@@ -39,7 +45,6 @@ export function runOptions(options: CallOptions): {
   const { timeout, signal } = options;
   checkTypes(options);
   const once = onceOf(options.once);
-  if (once && typeof once === 'object') checkType('once.key', once.key, 'string');
   return {
     ...(timeout !== undefined && { timeoutMs: durationMs('timeout', timeout) }),
     ...(signal !== undefined && { signal }),

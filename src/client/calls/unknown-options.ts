@@ -1,23 +1,27 @@
 /**
- * Warns of options that a call does not have. Many programs run without a type check, and a put
- * with a misspelled condition overwrites its key. Released programs may pass further fields, so the
- * call goes on.
+ * Refuses options that a call does not have. Many programs run without a type check, and a put with
+ * a misspelled condition would overwrite its key.
  *
  * Each class lists the options of its calls. The compiler refuses a list that lacks a call or an
  * option of the class, or that has an option which the call lacks.
  */
-import { warn } from '../../base/warning.ts';
 import { invalidOption } from '../../errors.ts';
 import { convertOptions } from './loose-values.ts';
 
 /** Keys of all members of a union. */
 type KeysOf<O> = O extends unknown ? keyof O : never;
 
-/** Names of the options of a type. An option that consists of options has their names. */
-export type OptionNames<O> = { readonly [K in KeysOf<O>]: 1 | Names };
+/**
+ * Marks an option that limits its call, such as a condition or a prefix. It may be omitted, but it
+ * must not be undefined or null: `{ condition: entry?.modRevision }` would overwrite any value.
+ */
+export const GUARD = 2;
 
-interface Names {
-  readonly [name: string]: 1 | Names;
+/** Names of the options of a type. An option that consists of options has their names. */
+export type OptionNames<O> = { readonly [K in KeysOf<O>]: Names[string] };
+
+export interface Names {
+  readonly [name: string]: 1 | typeof GUARD | Names;
 }
 
 /** Options of a call: its last argument, if that may have a `signal`. */
@@ -31,68 +35,82 @@ type OptionsOf<F> = F extends (...args: infer P) => unknown
 
 type CallsOf<T> = { [M in keyof T]: [OptionsOf<T[M]>] extends [never] ? never : M }[keyof T];
 
-/** For each call of `T` that has options: their position among the arguments, and their names. */
+/** Position of the options of a call, their names, and `sync` if the call returns no promise. */
+export type CallRow = readonly [at: number, names: Names, kind?: 'sync'];
+
 type CallTable<T> = {
-  readonly [M in CallsOf<T>]: readonly [OptionsOf<T[M]>['at'], OptionNames<OptionsOf<T[M]>['type']>];
+  readonly [M in CallsOf<T>]: readonly [
+    OptionsOf<T[M]>['at'],
+    OptionNames<OptionsOf<T[M]>['type']>,
+    ...(T[M] extends (...args: never[]) => Promise<unknown> ? [] : ['sync']),
+  ];
 };
 
 /** Refuses names that a call lacks, except `once`: reads and writes may share their options. */
 type Exact<T, Table> = {
-  readonly [M in keyof Table & CallsOf<T>]: Table[M] extends readonly [number, infer N]
-    ? readonly [number, Record<Exclude<keyof N, KeysOf<OptionsOf<T[M]>['type']> | 'once'>, never>]
+  readonly [M in keyof Table & CallsOf<T>]: Table[M] extends readonly [number, infer N, ...infer Kind]
+    ? readonly [number, Record<Exclude<keyof N, KeysOf<OptionsOf<T[M]>['type']> | 'once'>, never>, ...Kind]
     : never;
 };
 
-export const CALL = { timeout: 1, signal: 1, once: 1 } as const;
+export const CALL = { timeout: 1, signal: 1, once: { key: 1 } } as const;
 export const ACQUIRE = { ...CALL, ttl: 1, wait: 1, lease: 1, owner: 1 } as const;
 export const OBSERVE = { signal: 1, idleTimeout: 1 } as const;
 
-/** Limit on the warnings of a process, since a program may pass data as options. */
-const MAX_WARNINGS = 100;
-const warned = new Set<string>();
-
-/** Warns once in a process for each call and unknown option. Undefined counts as absent. */
+/**
+ * Throws ERR_INVALID_ARGUMENT for an unknown option with a value, for a `GUARD` without a value,
+ * and for anything else in place of the options.
+ */
 export function checkNames<O>(call: string, options: O, names: OptionNames<NoInfer<O>> & Names, path = ''): void {
-  if (typeof options !== 'object') return;
+  if (typeof options !== 'object') {
+    if (options === undefined || path !== '') return;
+    throw invalidOption('options', `of ${call}() must be an object, not a ${typeof options}`);
+  }
   for (const name in options) {
-    const known: unknown = names[name];
+    const known = Object.hasOwn(names, name) ? names[name] : undefined;
     if (known === 1) continue;
+    if (known === GUARD) {
+      if ((options[name] ?? null) !== null) continue;
+      throw invalidOption(name, `of ${call}() is ${String(options[name])}: pass a value, or omit the option`);
+    }
     // Runs no getter of the caller, and skips inherited fields.
     const value: unknown = Object.getOwnPropertyDescriptor(options, name)?.value;
-    const what = `${call}() ${call === 'transact' ? 'refuses' : 'ignores'} the unknown option ${path}${name}`;
-    if (Object.hasOwn(names, name)) checkNames(call, value, known as Names, `${name}.`);
-    else if (value !== undefined && warned.size < MAX_WARNINGS && !warned.has(what)) {
-      warned.add(what);
+    if (known !== undefined) checkNames(call, value, known, `${name}.`);
+    else if (value !== undefined) {
       const all = Object.keys(names);
       // The client has `ttl` where a node has `ttlMs`.
       const start = name.replace(/Ms$/u, '').slice(0, 4);
       const similar = all.find((each) => each.startsWith(start));
-      warn(`${what}. ${similar ? `Did you mean ${similar}? ` : ''}Known are: ${all.join(', ')}`);
+      const hint = similar ? `Did you mean ${similar}? ` : '';
+      throw invalidOption(path + name, `is unknown to ${call}(). ${hint}Known are: ${all.join(', ')}`);
     }
   }
 }
 
-/** Throws ERR_INVALID_ARGUMENT for an unknown name, where a call that went on would do harm. */
-export function refuseOthers(given: object, known: readonly string[]): void {
-  for (const [name, value] of Object.entries(given)) {
-    if (value !== undefined && !known.includes(name)) throw invalidOption(name, 'is unknown');
-  }
-}
-
-/** Returns `method`, with a check of the options before it. */
+/**
+ * Returns `method`, with a check of the options before it. `prepare` may check and replace further
+ * arguments. A call that returns a promise rejects with its refusal.
+ */
 export function withCheck<A extends unknown[], R>(
   call: string,
   method: (...args: A) => R,
-  [at, names]: readonly [number, Names],
-  convert?: typeof convertOptions,
+  [at, names, kind]: CallRow,
+  prepare?: (args: unknown[]) => void,
 ): (...args: A) => R {
   return function checked(this: unknown, ...args) {
-    const options = args[at];
-    checkNames(call, options, names);
-    if (convert && options && typeof options === 'object')
-      args[at] = convert(options as Record<string, unknown>, names);
+    try {
+      checkNames(call, args[at], names);
+      prepare?.(args);
+    } catch (error) {
+      if (kind === 'sync') throw error;
+      return rejected(error) as R;
+    }
     return method.apply(this, args);
   };
+}
+
+async function rejected(error: unknown): Promise<never> {
+  throw error;
 }
 
 /** Makes all calls of a class check and convert their options. */
@@ -101,7 +119,10 @@ export function checkCalls<T, const Table extends CallTable<T>>(
   table: Table & NoInfer<Exact<T, Table>>,
 ): void {
   const methods = prototype as Record<string, () => unknown>;
-  for (const [name, row] of Object.entries<readonly [number, Names]>(table)) {
-    methods[name] = withCheck(name, methods[name]!, row, convertOptions);
+  for (const [name, row] of Object.entries<CallRow>(table)) {
+    const [at, names] = row;
+    methods[name] = withCheck(name, methods[name]!, row, (args) => {
+      if (args[at]) args[at] = convertOptions(args[at] as Record<string, unknown>, names);
+    });
   }
 }

@@ -4,12 +4,11 @@
  * Programs use the handle as the key of a WeakMap, so it should stay the same. But only the handle
  * tells a late write of an ended function from a job of the running function: if the ended function
  * has started the loop of a queue, both have its async context. So a holder keeps its handle of a
- * connection until a call fails. A late write can then join only a transaction of its own holder,
- * and never after its own transaction has failed.
+ * connection until a call fails. Meanwhile, a statement from the context of an ended function is
+ * refused, because it may be a late write. A queue must bind its jobs to their own contexts.
  */
 import type { AsyncLocalStorage } from 'node:async_hooks';
 
-import { warn } from '../../base/warning.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { StatementGate } from './statement-gate.ts';
 
@@ -42,7 +41,6 @@ interface KeptHandle {
 
 /** Gates of the functions around the caller, the innermost last. Undefined before the first use. */
 let enclosing: AsyncLocalStorage<readonly { readonly kept: KeptHandle; readonly gate: StatementGate }[]> | undefined;
-let hasWarned = false;
 
 /** Handles by connection and holder. */
 const handles = new WeakMap<object, WeakMap<object, KeptHandle>>();
@@ -135,12 +133,5 @@ export function withHandle(
 function gateOfCaller(kept: KeptHandle): StatementGate | null {
   const around = enclosing!.getStore()?.findLast((each) => each.kept.connection === kept.connection);
   if (kept.gate.hasEnded) return around?.gate ?? null;
-  if (around?.kept === kept && around.gate !== kept.gate && !hasWarned) {
-    hasWarned = true;
-    warn(
-      'code that an ended function of withFence() has started uses the next transaction of its holder. ' +
-        'Await it before the function returns. If it is a queue, bind each job with AsyncResource.bind()',
-    );
-  }
-  return kept.gate;
+  return around?.kept === kept ? around.gate : kept.gate;
 }

@@ -4,7 +4,7 @@
  */
 import { invalid, invalidOption, KvorumError } from '../../errors.ts';
 import { connectionOfOrm } from './orm-connection.ts';
-import { hasMethod, isInTransaction, isSqlite, isUnknownSql } from './sql-drivers.ts';
+import { hasMethod, isInTransaction, isPostgres3, isSqlite, isUnknownSql } from './sql-drivers.ts';
 import type { PostgresDatabase, SqliteDatabase } from './sql-drivers.ts';
 
 /**
@@ -141,6 +141,12 @@ export function noteClaim(db: object, holder: TokenHolder): void {
 }
 
 async function checkInPostgres(given: object, holder: TokenHolder): Promise<void> {
+  if (isPostgres3(given)) {
+    throw invalid(
+      'checkFence() cannot protect a transaction of postgres 3, which sends its statements outside of the ' +
+        'transaction after a lost connection: use withFence(), or version 4 of the driver',
+    );
+  }
   const db = connectionOf(given);
   const values = valuesOf(holder);
   handleDisconnect(db);

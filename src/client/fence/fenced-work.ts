@@ -1,6 +1,5 @@
 /** FencedWork is the part of a call of `withFence` that is the same on each driver. */
 import { mayLock, statementsOf, takesLock } from '../../base/sql-statements.ts';
-import { warn } from '../../base/warning.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { HandleOwner } from './connection-handle.ts';
 import { checkFence, CHECKS, claimInSqlite, CLAIMS, FENCE_SQL, valuesOf, type TokenHolder } from './fence.ts';
@@ -16,11 +15,9 @@ const IDLE_LIMIT =
   'PostgreSQL has rolled back the transaction of withFence(), which was idle for too long (by default 5 s). ' +
   "Call other systems outside of it, or begin with: set local idle_in_transaction_session_timeout = '30s'";
 const LOCK_AFTER_SNAPSHOT =
-  'load() or save() of entities takes a lock in PostgreSQL, but their transaction runs at repeatable read to notice ' +
-  'other writers. Its snapshot is older than the lock, so later reads miss what the previous holder of the lock has ' +
-  'committed: "lock, count, insert" can exceed its limit. If nobody else writes these values, pass ' +
-  '`soleWriter: true` to entities(), which keeps the default isolation level. Otherwise update the locked row too, ' +
-  'so that a conflict repeats the transaction';
+  'load() or save() of entities takes a lock at repeatable read. The snapshot is older than the lock, so "lock, ' +
+  'count, insert" could exceed its limit. If nobody else writes these values, pass `soleWriter: true` to ' +
+  'entities(). Otherwise remove the lock, or update the row instead of locking it';
 /** The check of a fence locks its row. */
 const OWN_STATEMENT = /\bfrom kvorum_fence\b/u;
 /** SQLSTATE of a commit that has certainly failed: a deferred constraint, trigger or conflict. */
@@ -40,8 +37,6 @@ interface ReleasedShard {
 const lastClaims = new WeakMap<TokenHolder, Promise<unknown>>();
 /** Default isolation level, by database. */
 const defaultLevels = new WeakMap<object, unknown>();
-/** Databases for which `LOCK_AFTER_SNAPSHOT` was emitted. */
-const warned = new WeakSet<object>();
 
 /** The needs of entities, which `withFence` does not have. */
 export interface FenceSettings {
@@ -126,12 +121,11 @@ export class FencedWork implements HandleOwner {
     return check.replaceAll(/\$(\d)/gu, (_, position: string) => values[Number(position) - 1]!);
   }
 
-  /** Warns once for each database of a lock that protects later reads only at the default level. */
-  noteStatement(text: string): void {
-    if (!this.#hasRaisedLevel || !mayLock(text) || warned.has(this.#db)) return;
-    if (!statementsOf(text, 'postgres').some((each) => takesLock(each) && !OWN_STATEMENT.test(each.words))) return;
-    warned.add(this.#db);
-    warn(LOCK_AFTER_SNAPSHOT);
+  /** Objects to a lock, which protects later reads only at the default isolation level. */
+  objectionTo(text: string): string | null {
+    if (!this.#hasRaisedLevel || !mayLock(text)) return null;
+    const isLocking = statementsOf(text, 'postgres').some((each) => takesLock(each) && !OWN_STATEMENT.test(each.words));
+    return isLocking ? LOCK_AFTER_SNAPSHOT : null;
   }
 
   claimInSqlite(db: SqliteDatabase): void {

@@ -159,7 +159,6 @@ function pgHandle(connection: PgConnection, gateOf: GateOf): never {
 function query(gate: StatementGate | null, send: Call, [first, ...rest]: unknown[]): unknown {
   const config: QueryConfig = typeof first === 'string' ? { text: first } : (first as QueryConfig);
   const { text = '', submit, callback: ownCallback } = config;
-  gate?.committer.noteStatement(text);
   if (submit !== undefined) {
     if (gate === null) throw transactionEnded();
     gate.admitPlain(text);

@@ -188,7 +188,7 @@ function gated(query: Promise<unknown>, text: string, scope: Scope | null, gate:
   let isCopy = false;
   TEXTS.set(query, text);
   // Here, because a fragment is never sent alone.
-  gate.committer.noteStatement(text);
+  gate.inspect(text);
   const send = (): Promise<unknown> => {
     const admitted = scope === null || isIterated ? (gate.admitPlain(text), text) : gate.admit(text);
     sent = admitted === text ? query : scope!.unsafe(admitted);

@@ -19,6 +19,16 @@ export function isSqlite(db: object): db is SqliteDatabase {
   return hasMethod(db, 'prepare') && !hasMethod(db, 'unsafe');
 }
 
+/**
+ * Whether this is a transaction or a reserved connection of version 3 of `postgres`, also inside of
+ * Drizzle. In version 4 and in `withFence`, these have `begin` or `cancel`.
+ */
+export function isPostgres3(db: object): boolean {
+  const sql = (db as { readonly session?: { readonly client?: unknown } } | null)?.session?.client ?? db;
+  const has = (name: string): boolean => hasMethod(sql, name);
+  return has('unsafe') && (has('savepoint') || has('release')) && !has('begin') && !has('cancel');
+}
+
 /** Undefined if the driver does not tell. */
 export function isInTransaction(db: object): boolean | undefined {
   // `pg`: a client, and a pool, which may run each statement on another connection.

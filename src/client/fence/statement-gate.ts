@@ -30,8 +30,8 @@ export interface Committer {
   guard(): void;
   readonly onResult?: ((rows: unknown) => void) | undefined;
   commitFailed(error: unknown): void;
-  /** Gets the text of each statement on PostgreSQL. */
-  noteStatement(text: string): void;
+  /** Returns the reason why a statement must not run, or null. */
+  objectionTo(text: string): string | null;
 }
 
 export class StatementGate {
@@ -87,6 +87,7 @@ export class StatementGate {
   admit(text = ''): string {
     if (this.#hasEnded) throw transactionEnded();
     if (this.#refusal !== null) throw this.#refusal;
+    this.inspect(text);
     // After some errors, SQLite rolls back by itself.
     if (!this.#isConcluded && isInTransaction(this.#connection) === false) this.#refuseAfterEnd();
     this.#admitted++;
@@ -94,6 +95,12 @@ export class StatementGate {
     return statementsOf(text, this.#dialect)
       .map((statement) => this.#translate(statement))
       .join(';');
+  }
+
+  /** Fails the transaction if the holder objects to a statement, or to a fragment of one. */
+  inspect(text: string): void {
+    const objection = this.committer.objectionTo(text);
+    if (objection !== null) this.#refuse(objection);
   }
 
   /** Like `admit`, for a text that cannot be replaced. */
@@ -203,6 +210,7 @@ export function rolledBack(): KvorumError {
 export function transactionEnded(): KvorumError {
   return new KvorumError(
     'ERR_CLOSED',
-    'the transaction of withFence() has ended: await everything that uses its connection before the function returns',
+    'the transaction of withFence() has ended: await everything that uses its connection before the function returns. ' +
+      'In a queue, bind each job with AsyncResource.bind()',
   );
 }

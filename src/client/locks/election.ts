@@ -57,4 +57,8 @@ export class Election {
   }
 }
 
-checkCalls(Election.prototype, { campaign: [0, { ...ACQUIRE, value: 1 }], leader: [0, CALL], observe: [0, OBSERVE] });
+checkCalls(Election.prototype, {
+  campaign: [0, { ...ACQUIRE, value: 1 }],
+  leader: [0, CALL],
+  observe: [0, OBSERVE, 'sync'],
+});

@@ -9,7 +9,7 @@
  */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/client-limits.ts';
 import type { GrantOptions, LeaseAnswer } from '../../api/coordination.ts';
-import { MIN_LENT_TTL_MS, SharedLeases } from '../../api/shared-leases.ts';
+import { MIN_LENT_TTL_MS, SHARED_OWNER, SharedLeases } from '../../api/shared-leases.ts';
 import { leaseNow } from '../../base/environment.ts';
 import { withErrorOutcome, type CallKind } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
@@ -90,7 +90,8 @@ export class KeyLeases {
       ttlMs,
       {
         // Other puts may wait for the grant, so a short time limit of this one must not end it.
-        grant: (leaseMs) => this.grant(leaseMs, { timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
+        grant: (leaseMs) =>
+          this.grant(leaseMs, { owner: SHARED_OWNER, timeoutMs: Math.max(run.timeoutMs ?? 0, options.timeoutMs) }),
         wait: (granted) => withErrorOutcome('none', caller.waitFor(granted, remaining())),
         renew: (lease) => this.#renew(lease, remaining()),
       },

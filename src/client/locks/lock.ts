@@ -4,7 +4,7 @@ import type { LockInfo, LockMode } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { asNumber, asText } from '../calls/loose-values.ts';
-import { CALL, checkCalls } from '../calls/unknown-options.ts';
+import { CALL, checkCalls, GUARD } from '../calls/unknown-options.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import type { Hold } from './hold.ts';
 
@@ -88,7 +88,7 @@ export class Locks {
 
   /** Lists the locks in use, ordered by name: up to 1000 after the name `after`. */
   list(
-    options: CallOptions & { readonly prefix?: string | undefined; readonly after?: string | undefined } = {},
+    options: CallOptions & { readonly prefix?: string; readonly after?: string | undefined } = {},
   ): Promise<readonly LockInfo[]> {
     const { after = null } = options;
     const prefix = asText(options.prefix ?? '');
@@ -101,7 +101,7 @@ export class Locks {
    *
    * `token`: only the holder with this fencing token loses the lock, if it still holds it.
    */
-  async break(name: string, options: CallOptions & { readonly token?: number | undefined } = {}): Promise<number> {
+  async break(name: string, options: CallOptions & { readonly token?: number } = {}): Promise<number> {
     const token = asNumber(options.token) ?? undefined;
     const { broken } = await this.#context.run('write', options, (transport, attempt) =>
       token === undefined
@@ -114,6 +114,6 @@ export class Locks {
 
 checkCalls(Locks.prototype, {
   get: [1, CALL],
-  list: [0, { ...CALL, prefix: 1, after: 1 }],
-  break: [1, { ...CALL, token: 1 }],
+  list: [0, { ...CALL, prefix: GUARD, after: 1 }],
+  break: [1, { ...CALL, token: GUARD }],
 });

@@ -158,7 +158,7 @@ checkCalls(Services.prototype, {
   ],
   list: [1, { ...CALL, consistency: 1, passing: 1 }],
   names: [0, { ...CALL, consistency: 1 }],
-  watch: [1, { ...OBSERVE, passing: 1 }],
+  watch: [1, { ...OBSERVE, passing: 1 }, 'sync'],
   deregister: [2, CALL],
-  pick: [1, { signal: 1, decay: 1, failureCost: 1, ejection: EJECTION, healthOf: 1 }],
+  pick: [1, { signal: 1, decay: 1, failureCost: 1, ejection: EJECTION, healthOf: 1 }, 'sync'],
 });

@@ -199,7 +199,7 @@ checkCalls(ShardSpace.prototype, {
   route: [2, CALL],
   owner: [1, CALL],
   shardOf: [1, CALL],
-  watch: [0, { signal: 1 }],
+  watch: [0, { signal: 1 }, 'sync'],
   get: [0, CALL],
   create: [0, { ...SETTINGS, shards: 1 }],
   configure: [0, SETTINGS],

@@ -9,10 +9,9 @@ import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { durationMs, type Duration } from '../../base/duration-option.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
-import { warn } from '../../base/warning.ts';
 import { invalid, invalidOption, KvorumError } from '../../errors.ts';
 import { checkedKey, textOfByteKey } from '../bytes.ts';
-import { checkNames, refuseOthers } from '../calls/unknown-options.ts';
+import { checkNames, GUARD } from '../calls/unknown-options.ts';
 import { decoded, text as textCodec } from '../codec.ts';
 import { checkKeyTtl } from '../locks/key-leases.ts';
 import type { RawEntry } from '../transport/api.ts';
@@ -48,8 +47,6 @@ import {
 
 /** Limit on the keys and values that a transaction writes. With escapes, they fit a request. */
 const MAX_WRITTEN_BYTES = 4 * 2 ** 20;
-
-let hasWarnedOfTtl = false;
 
 /** State of a key on which an attempt has relied. */
 export interface Check {
@@ -317,11 +314,11 @@ export class Attempt implements KitAttempt {
   #put(given: string, value: unknown, options: Parameters<KeyTransaction['put']>[2]): void {
     const json = jsonText(`the value of ${JSON.stringify(given)}`, value);
     const key = this.#fullKey(given);
-    if (options !== undefined) checkNames('tx.put', options, { ttl: 1 });
-    const ttl = ttlOf(given, options?.ttl);
-    const lease = ttl === undefined ? 'kept' : { ttlMs: checkKeyTtl('ttl', durationMs('ttl', ttl)), isRecord: false };
+    checkNames('tx.put', options, { ttl: 1 });
+    const ttl = options?.ttl;
+    const lease = ttl === undefined ? 'kept' : { ttlMs: ttlMsOf(ttl), isRecord: false };
+    this.#overlaps.put(key, given);
     this.#write(key, putOf(key, this.#longNumbers.withDigits(key, json), lease));
-    this.#overlaps.put(key);
   }
 
   /** Without bounds, the addition is complete when this returns, so it needs no `await`. */
@@ -329,7 +326,7 @@ export class Attempt implements KitAttempt {
     if (!Number.isSafeInteger(amount)) throw invalidOption('amount', `must be a safe integer, not ${String(amount)}`);
     if (typeof bounds !== 'object' || bounds === null) throw invalidOption('bounds', 'must be like { min: 0 }');
     // A misspelled bound would sell more than there is.
-    refuseOthers(bounds, ['min', 'max']);
+    checkNames('tx.add', bounds, { min: GUARD, max: GUARD });
     const [min, max] = [boundOf('min', bounds.min, -Infinity), boundOf('max', bounds.max, Infinity)];
     if (min !== null && max !== null && min > max) throw invalidOption('min', 'must not be larger than max');
     const add = (): boolean => this.#addWithin(key, BigInt(amount), min, max);
@@ -429,20 +426,14 @@ export class Attempt implements KitAttempt {
   }
 }
 
-/**
- * Returns undefined if the key keeps its lease. A program may pass `Infinity` to keep the lease of
- * a session, or to make the key permanent. Nothing tells these apart, so it gets a warning.
- */
-function ttlOf(key: string, ttl: Duration | undefined): Duration | undefined {
-  if (ttl && ttl !== Infinity) return ttl;
-  if (typeof ttl === 'number' && !hasWarnedOfTtl) {
-    hasWarnedOfTtl = true;
-    warn(
-      `tx.put() ignores the ttl ${ttl} of ${JSON.stringify(key)}, so a key that has a TTL or lease still expires. ` +
-        'To make a key permanent, call tx.delete() before tx.put(). To keep its TTL, pass no ttl',
-    );
-  }
-  return undefined;
+/** A program may pass `Infinity` or 0 to keep the lease of a key, or to make the key permanent. */
+function ttlMsOf(ttl: Duration): number {
+  if (ttl && ttl !== Infinity) return checkKeyTtl('ttl', durationMs('ttl', ttl));
+  throw invalidOption(
+    'ttl',
+    `cannot be ${JSON.stringify(String(ttl))}. To make a key permanent, call tx.delete() before tx.put(). ` +
+      'To keep its TTL, pass no ttl',
+  );
 }
 
 /** Returns null for no bound. */

@@ -6,7 +6,7 @@ import { MAX_PAGE } from '../../api/client-limits.ts';
 import { prefixEnd } from '../../base/prefix-end.ts';
 import { invalid, invalidOption } from '../../errors.ts';
 import { byteKeyOfText, bytesOfByteKey, checkedBound, keyAfter, tidyKey } from '../bytes.ts';
-import { refuseOthers } from '../calls/unknown-options.ts';
+import { checkNames } from '../calls/unknown-options.ts';
 import type { KeySpan } from '../transport/api.ts';
 import type { TransactionListOptions } from './transaction-types.ts';
 
@@ -24,7 +24,7 @@ export interface ListedRange {
 /** Throws ERR_INVALID_ARGUMENT for invalid options. */
 export function rangeOf(scope: string, options: TransactionListOptions): ListedRange {
   if (typeof options?.prefix !== 'string') throw invalid("tx.list() needs a prefix, for example { prefix: 'orders/' }");
-  refuseOthers(options, ['prefix', 'limit', 'after']);
+  checkNames('tx.list', options, { prefix: 1, limit: 1, after: 1 });
   const { limit, after: given = '' } = options;
   if (limit !== undefined && !(Number.isInteger(limit) && limit >= 1 && limit <= MAX_PAGE)) {
     throw invalidOption('limit', `must be a whole number from 1 to ${MAX_PAGE}`);

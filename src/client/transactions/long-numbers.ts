@@ -3,14 +3,12 @@
  * stores an order with an id of 64 bits, and a transaction changes the state of that order.
  */
 import { textOf } from '../../base/utf8.ts';
-import { warn } from '../../base/warning.ts';
+import { invalid } from '../../errors.ts';
 import { withStoredParts } from '../updates/json-change.ts';
 import { LONG_NUMBER, LONG_NUMBER_DIGITS } from '../updates/json-values.ts';
 
 /** Strings are matched too, so that their digits are not taken for numbers. */
 const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/giu;
-
-let hasWarned = false;
 
 export class LongNumbers {
   /** JSON that the function has read, by key. Only a put with a long number looks at it. */
@@ -27,19 +25,17 @@ export class LongNumbers {
 
   /**
    * Returns the JSON text to put at `key`, with the digits of the numbers that it leaves unchanged.
-   * Warns if a number may still be wrong, such as the copy of an id.
+   * Throws ERR_INVALID_ARGUMENT if a number may still be wrong, such as the copy of an id.
    */
   withDigits(key: string, text: string): string {
     if (!LONG_NUMBER.test(text)) return text;
     const before = jsonOf(this.#values.get(key) ?? '');
     const stored = longNumbersIn(before);
     const kept = stored.some(isRounded) ? withStoredParts(before, text) : text;
-    const doubt = hasWarned ? undefined : this.#findDoubt(stored, longNumbersIn(kept));
-    if (doubt !== undefined) {
-      hasWarned = true;
-      warn(`a transaction has put ${JSON.stringify(key)}, and may have changed the number ${doubt}: store ids as text`);
-    }
-    return kept;
+    const doubt = this.#findDoubt(stored, longNumbersIn(kept));
+    if (doubt === undefined) return kept;
+    const problem = `JavaScript has rounded the number ${doubt}, and the value may have the wrong digits`;
+    throw invalid(`cannot put ${JSON.stringify(key)}: ${problem}. Store such ids as text`, { details: { key } });
   }
 
   #findDoubt(stored: readonly string[], written: readonly string[]): string | undefined {

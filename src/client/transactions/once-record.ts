@@ -5,7 +5,7 @@ import { isPlainObject, jsonText } from '../../base/stored-json.ts';
 import { utf8 } from '../../base/utf8.ts';
 import { hashOfBytes } from '../../base/xxh32.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { refuseOthers } from '../calls/unknown-options.ts';
+import { checkNames } from '../calls/unknown-options.ts';
 import { checkKeyTtl } from '../locks/key-leases.ts';
 import type { KitEffect, TransactOptions } from './transaction-types.ts';
 
@@ -30,7 +30,7 @@ export function recordOf(prefix: string, once: TransactOptions['once']): OnceRec
   if (typeof key !== 'string' || key === '' || !key.isWellFormed()) {
     throw invalidOption('once', 'must be an idempotency key of at least one character, or { key, ttl, request }');
   }
-  if (typeof once === 'object') refuseOthers(once, ['key', 'ttl', 'request']);
+  if (typeof once === 'object') checkNames('transact', once, { key: 1, ttl: 1, request: 1 }, 'once.');
   const ttlMs = checkKeyTtl('once.ttl', durationMs('once.ttl', ttl));
   return { key: prefix + key, ttlMs, request: request === undefined ? undefined : hashOf(request) };
 }

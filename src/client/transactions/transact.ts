@@ -1,7 +1,7 @@
 /** `client.transact`: checks the arguments, and hands the call to the transactor of the client. */
 import { durationMs } from '../../base/duration-option.ts';
 import { checkFunction, invalid } from '../../errors.ts';
-import { refuseOthers } from '../calls/unknown-options.ts';
+import { checkNames } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { sharedState } from '../shared-state.ts';
 import { builtin } from '../transport/builtin.ts';
@@ -30,7 +30,7 @@ export function transact<T>(
 ): Promise<T> {
   refuseWrite();
   // A misspelled `once` would let a repeated request take effect twice.
-  refuseOthers(others, []);
+  checkNames('transact', others, { timeout: 1, signal: 1, once: 1 });
   checkFunction('work', work);
   const { caller } = root;
   if (caller.closing !== null) throw caller.closing;

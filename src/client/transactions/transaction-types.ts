@@ -49,8 +49,8 @@ export interface TransactionListOptions {
 
 /** Bounds of `tx.add`. The sum may equal them. */
 export interface AddBounds {
-  readonly min?: number | undefined;
-  readonly max?: number | undefined;
+  readonly min?: number;
+  readonly max?: number;
 }
 
 /** Options of `transact`. */

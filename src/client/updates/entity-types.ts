@@ -14,9 +14,9 @@ import type { Change, Updated, UpdateOptions } from './change.ts';
  */
 export interface Entities<T> {
   /**
-   * Resolves with a copy of the value, or with null if there is none. The value may be up to a
-   * second old. But it includes each finished update of this id, and each finished write of the
-   * same client to its key. With `soleWriter`, it includes only the updates, and may have any age.
+   * Resolves with a copy of the value, or with null if there is none. The call reads the
+   * store, so it includes the finished writes of all writers. With `soleWriter`, it responds from
+   * memory, and includes only the finished updates of these entities.
    */
   get(id: string, options?: Omit<CallOptions, 'once'>): Promise<T | null>;
   /** Changes the value, by the rules of `client.update`. */

@@ -7,7 +7,7 @@
  */
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkType, runOptions } from '../calls/run-options.ts';
-import { refuseOthers } from '../calls/unknown-options.ts';
+import { CALL, checkNames } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { json, schemaCodec, type Codec } from '../codec.ts';
 import type { Ownership } from '../shards/ownership.ts';
@@ -16,9 +16,8 @@ import type { ValuePlace } from './change.ts';
 import { ChangeQueues, copyOf, type ChangeRequest } from './change-queues.ts';
 import type { Entities, EntityOptions } from './entity-types.ts';
 import { KeyPlace, updateSettings } from './key-place.ts';
-import { OwnWrites } from './own-writes.ts';
 import { RowPlace } from './row-place.ts';
-import { ValueCache, type Freshness } from './value-cache.ts';
+import { ValueCache } from './value-cache.ts';
 
 type Limits = Pick<ChangeRequest, 'timeoutMs' | 'signal' | 'replace'>;
 
@@ -35,7 +34,7 @@ export class InstanceEntities {
     this.#context = context;
     this.#run = run;
     this.#queues = new ChangeQueues(context.caller.environment);
-    this.#cache = new ValueCache(context.caller.environment);
+    this.#cache = new ValueCache();
   }
 
   /** Throws ERR_INVALID_ARGUMENT. */
@@ -44,7 +43,6 @@ export class InstanceEntities {
     const context = this.#context;
     const codec: Codec<unknown, never> = options.schema === undefined ? json() : schemaCodec(options.schema);
     const isSoleWriter = options.soleWriter === true;
-    const ownWrites = 'prefix' in options && !isSoleWriter ? OwnWrites.of(context) : undefined;
     const call = (id: string, change: ChangeRequest['change'], limits: Limits): Promise<unknown> =>
       this.#run(
         checkId(id),
@@ -55,12 +53,11 @@ export class InstanceEntities {
           const stored: ValuePlace = isKey
             ? new KeyPlace(context, key, shard)
             : new RowPlace(context.caller.environment, options, codec, id, shard);
-          const freshness = { isSoleWriter, countOwnWrites: ownWrites && (() => ownWrites.count(context.scope + key)) };
-          return this.#serve(name, shard, freshness, {
+          return this.#serve(name, shard, isSoleWriter, {
             key,
             codec,
             change,
-            place: this.#cache.before(stored, name, shard, freshness),
+            place: this.#cache.before(stored, name, shard, isSoleWriter),
             ...limits,
           });
         },
@@ -68,16 +65,19 @@ export class InstanceEntities {
       );
     return {
       async get(id, given = {}) {
+        checkNames('get', given, CALL);
         const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(given);
         return (await call(id, null, { timeoutMs, signal })) as never;
       },
-      update: async (id, change, given = {}) =>
-        (await call(id, change, updateSettings(context, change, given))) as never,
+      async update(id, change, given = {}) {
+        checkNames('update', given, { ...CALL, replace: 1 });
+        return (await call(id, change, updateSettings(context, change, given))) as never;
+      },
     };
   }
 
-  async #serve(name: string, shard: Ownership, freshness: Freshness, request: ChangeRequest): Promise<unknown> {
-    const cached = request.change === null ? this.#cache.get(name, request.place, freshness) : undefined;
+  async #serve(name: string, shard: Ownership, isSoleWriter: boolean, request: ChangeRequest): Promise<unknown> {
+    const cached = isSoleWriter && request.change === null ? this.#cache.get(name, request.place) : undefined;
     try {
       const value = await (cached ? copyOf(request.codec, cached.bytes, request.key) : this.#queues.run(name, request));
       // A read may have waited while the next owner has written.
@@ -105,7 +105,7 @@ function checkOptions(options: unknown): void {
   if ('prefix' in given ? typeof prefix !== 'string' || db !== undefined : !db) {
     throw invalidOption('options', "must be { prefix: 'orders/' } or { db, load, save }");
   }
-  refuseOthers(given, ['schema', 'soleWriter', ...(db === undefined ? ['prefix'] : ['db', 'load', 'save'])]);
+  checkNames('entities', given, { schema: 1, soleWriter: 1, ...(db ? { db: 1, load: 1, save: 1 } : { prefix: 1 }) });
   checkType('soleWriter', soleWriter ?? false, 'boolean');
   if (db !== undefined) for (const [name, value] of Object.entries({ load, save })) checkFunction(name, value);
   if (schema !== undefined && !('~standard' in Object(schema))) {

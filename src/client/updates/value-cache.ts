@@ -1,21 +1,18 @@
 /**
  * ValueCache keeps the entities of an instance in memory until their shard ends.
  *
- * Other programs may write the same values, so a read uses only a young value. An update may begin
- * with a value of any age, because the store checks its write. With `soleWriter`, nobody else
- * writes, so a value never grows old.
+ * Other programs may write the same values, so a read asks the store. An update may begin with a
+ * value of any age, because the store checks its write. With `soleWriter`, nobody else writes, so
+ * the cache serves reads too.
  *
  * But a write with an unknown outcome may be committed at any later time, for as long as its key
  * has the revision that it demands. So a sole writer trusts no value with that revision. A row has
  * no revision: after such a write, its shard is claimed again, which waits for the outcome.
  */
-import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Shard } from '../shards/shard.ts';
 import type { Changes, StoredValue, ValuePlace, WriteResult } from './change.ts';
 
-/** Longest time for which a read may miss the write of another client. */
-const MAX_AGE_MS = 1000;
 export const MAX_CACHED_VALUES = 50_000;
 export const MAX_CACHED_BYTES = 64 * 2 ** 20;
 /** Part of both limits that an eviction leaves. Finding the oldest entry of a Map is slow. */
@@ -23,20 +20,9 @@ const KEPT_PART = 0.9;
 /** Number of unknown outcomes from which a sole writer trusts no further value of their shard. */
 export const MAX_UNKNOWN_OUTCOMES = 1000;
 
-/** The rules by which a cached value may answer a read. */
-export interface Freshness {
-  readonly isSoleWriter: boolean;
-  /** `OwnWrites.count` for a key of the cluster. Absent for a row, and for a sole writer. */
-  readonly countOwnWrites?: (() => number) | undefined;
-}
-
 interface Cached {
   readonly value: StoredValue;
   readonly store: object;
-  /** Start of the request that has given the value. Its response may have been slow. */
-  readonly askedAt: number;
-  /** Result of `countOwnWrites` for as long as this client has not written the value again. */
-  readonly ownWrites: number | undefined;
   /** A write with an unknown outcome may still replace the value. */
   readonly isUncertain: boolean;
   /** Names of all cached values of the same shard. */
@@ -54,20 +40,12 @@ export class ValueCache {
   /** The least recently used value comes first. */
   readonly #values = new Map<string, Cached>();
   readonly #byShard = new WeakMap<object, ShardValues>();
-  readonly #environment: ClientEnvironment;
   #bytes = 0;
 
-  constructor(environment: ClientEnvironment) {
-    this.#environment = environment;
-  }
-
-  /** Returns a value only if a read may be answered with it. */
-  get(name: string, place: ValuePlace, { isSoleWriter, countOwnWrites }: Freshness): StoredValue | undefined {
+  /** Returns a value only if a sole writer may respond to a read with it. */
+  get(name: string, place: ValuePlace): StoredValue | undefined {
     const cached = this.#use(name, place);
-    if (cached === undefined) return undefined;
-    if (isSoleWriter) return cached.isUncertain ? undefined : cached.value;
-    if (leaseNow(this.#environment) - cached.askedAt >= MAX_AGE_MS) return undefined;
-    return cached.ownWrites === countOwnWrites?.() ? cached.value : undefined;
+    return cached?.isUncertain === false ? cached.value : undefined;
   }
 
   delete(name: string): void {
@@ -79,27 +57,22 @@ export class ValueCache {
   }
 
   /** Returns `place` with this cache before it. Only one request for a name may run at a time. */
-  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>, freshness: Freshness): ValuePlace {
+  before(place: ValuePlace, name: string, shard: Pick<Shard, 'signal'>, isSoleWriter: boolean): ValuePlace {
     const { store } = place;
-    /** Called before a request. Returns the function that caches its result. */
-    const begin = (): ((value: StoredValue, isWritten?: boolean) => StoredValue) => {
-      const [askedAt, before] = [leaseNow(this.#environment), freshness.countOwnWrites?.()];
-      return (value, isWritten = false) => {
-        this.delete(name);
-        // After a deletion, `load` may give a fallback, which a sole writer would never see.
-        if (shard.signal.aborted || (isWritten && freshness.isSoleWriter && value.bytes === null)) return value;
-        const ownWrites = before === undefined ? before : before + Number(isWritten);
-        const { names: siblings, unknown } = this.#valuesOf(shard);
-        const isUncertain = unknown.size > 0 && mayBeReplaced(unknown, name, value);
-        this.#add(name, { value, store, askedAt, ownWrites, isUncertain, siblings });
-        return value;
-      };
+    const keep = (value: StoredValue, isWritten = false): StoredValue => {
+      this.delete(name);
+      // After a deletion, `load` may give a fallback, which a sole writer would never see.
+      if (shard.signal.aborted || (isWritten && isSoleWriter && value.bytes === null)) return value;
+      const { names: siblings, unknown } = this.#valuesOf(shard);
+      const isUncertain = unknown.size > 0 && mayBeReplaced(unknown, name, value);
+      this.#add(name, { value, store, isUncertain, siblings });
+      return value;
     };
     return {
       store,
-      read: async (timeoutMs) => this.get(name, place, freshness) ?? begin()(await place.read(timeoutMs)),
+      read: async (timeoutMs) =>
+        (isSoleWriter ? this.get(name, place) : undefined) ?? keep(await place.read(timeoutMs)),
       write: async (changes, guess) => {
-        const keep = begin();
         let demanded: number | undefined;
         const apply: Changes['apply'] = async (stored) => {
           const next = await changes.apply(stored);

@@ -20,6 +20,7 @@ import { earlyPuts } from './run/waits/early-messages.ts';
 import { checkSameInput, type StoredStart } from './same-input.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { sortable } from '../keys.ts';
+import { refuseCustomCodec } from '../text-client.ts';
 import type { KitContext } from '../types.ts';
 import { checkItemSize } from '../tx/outgoing.ts';
 import type { FlowItemWrite, StartableFlow, StartCapacity } from '../tx/types.ts';
@@ -124,6 +125,7 @@ export class ServiceTransactions {
       ...tx,
       start: (given, id, input) =>
         attempt.guarded(() => {
+          refuseCustomCodec(context);
           const flow = nameOfFlow(given, context.service);
           const trace = traceOfStart(context.tracer, flow, id);
           const start = { flow, id, input, startVersion: versionOfFlow(given), ...trace };
@@ -134,6 +136,7 @@ export class ServiceTransactions {
         }),
       send: (given, id, name, data = null) =>
         attempt.guarded(() => {
+          refuseCustomCodec(context);
           const message = { flow: nameOfFlow(given, context.service), id, message: name, data };
           const messageId = sortable(++this.#messageCount) + randomId(context.environment);
           const write = messageWrite(context, message, messageId);

@@ -10,6 +10,7 @@ import type { Database, OrmSql, QueryResult, Sql } from '../database/types.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { checkPart, shardOf } from '../keys.ts';
+import { refuseCustomCodec } from '../text-client.ts';
 import { outgoingEvent, type EventType } from '../topic/topic.ts';
 import type { StoredEvent } from '../types.ts';
 import { SavepointMarks } from './savepoint-marks.ts';
@@ -32,6 +33,7 @@ export interface Envelope {
   readonly at: number;
   readonly trace: Trace;
   readonly tracer?: ActiveTracer | undefined;
+  readonly hasCustomCodec?: boolean | undefined;
 }
 
 /** New row of kit_outbox: topic, shard, body. */
@@ -156,6 +158,7 @@ export class OutgoingTransaction implements Transaction {
   }
 
   #add(item: FlowItem): void {
+    refuseCustomCodec(this.#envelope);
     const needsSpan = item.type === 'start' && this.#trace.trace === undefined;
     const trace = needsSpan ? traceOfStart(this.#envelope.tracer, item.flow, item.id) : traceOf(this.#trace);
     const what = item.type === 'start' ? `the input of ${item.flow}` : `the data of ${item.message}`;

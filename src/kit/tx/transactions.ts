@@ -130,7 +130,8 @@ export class Transactions {
       const doneAt = this.#isClockSet() ? at : UNDATED;
       const earlier = once === null ? null : await insertOnce(sql, once, doneAt);
       if (earlier !== null) return earlier.result as T;
-      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer });
+      const { hasCustomCodec } = this.#context;
+      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer, hasCustomCodec });
       let value = await tx.call(work, this.#database);
       if (once !== null && value !== undefined) {
         const text = jsonText('the result of the transaction', value);

@@ -78,10 +78,10 @@ export class KvApi {
   }
 
   async deleteRange(
-    range: { prefix: Key } | { start: Key; end: Key | null },
+    range: { prefix: Key } | { start: Key; end: Key | null } | { all: true },
     options: MutationOptions = {},
   ): Promise<DeleteAnswer> {
-    const ranges = deletableRanges(this.#calls.deletedSpan(range));
+    const ranges = deletableRanges(this.#calls.deletedSpan('all' in range ? { prefix: '' } : range));
     if (ranges.length === 1) {
       return deleteAnswer(await this.#calls.propose({ type: 'deleteRange', ...ranges[0]! }, options));
     }

@@ -1,7 +1,7 @@
 /** Calls for leases. */
 import type { OptionTypes } from '../../api/call-table/call-spec.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
-import { MAX_LIFE, MIN_LENT_TTL_MS } from '../../api/shared-leases.ts';
+import { MAX_LIFE, MIN_LENT_TTL_MS, SHARED_OWNER } from '../../api/shared-leases.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import { holdsRecords, OF_RECORDS, type Lease } from '../../kv/leases.ts';
 import type { Sliced } from '../../kv/slices.ts';
@@ -31,12 +31,14 @@ import { TtlLeases } from './ttl-leases.ts';
 
 /**
  * Number of leases from which members lend leases for keys. Below it, the lease of a key belongs to
- * one client, which may renew or revoke it.
+ * one client, which may renew it.
  */
 export const SCARCE_LEASES = MAX_LEASES / 4;
 
 /** Stored owner of a lent lease. It is not JSON, so no caller can give it to another lease. */
 const LENT_OWNER = 'lent to the keys of several clients';
+
+const STORED_SHARED_OWNER = JSON.stringify(SHARED_OWNER);
 
 type Grant = Extract<Operation, { type: 'leaseGrant' }>;
 
@@ -127,9 +129,16 @@ export class LeaseApi implements Leases {
   }
 
   #refuseIfLent(id: string, advice: string): void {
-    if (this.#calls.machine.coordinator.leases.get(id)?.owner?.startsWith(LENT_OWNER) !== true) return;
+    if (this.#ownerOf(id)?.startsWith(LENT_OWNER) === true) this.#refuse(id, `${LENT_OWNER}: ${advice}`);
+  }
+
+  #ownerOf(id: string): string | null | undefined {
+    return this.#calls.machine.coordinator.leases.get(id)?.owner;
+  }
+
+  #refuse(id: string, reason: string): never {
     this.#calls.checkLeaseOwner(id);
-    throw invalid(`lease ${id} is ${LENT_OWNER}: ${advice}`, { details: { lease: id } });
+    throw invalid(`lease ${id} is ${reason}`, { details: { lease: id } });
   }
 
   async #renew(id: string, options: OptionTypes['renew']): Promise<LeaseAnswer> {
@@ -142,6 +151,7 @@ export class LeaseApi implements Leases {
     const operation = { type: 'leaseRevoke', lease: checkLeaseId(id) } as const;
     if (this.#isAhead(id)) await this.#calls.confirm(options);
     this.#refuseIfLent(id, 'delete the key instead');
+    if (this.#ownerOf(id) === STORED_SHARED_OWNER) this.#refuse(id, `${SHARED_OWNER}: delete the key instead`);
     this.#renewals.hurry(id);
     const result = typed(await this.#calls.propose(operation, options), 'ended');
     return { ...written(result), deleted: result.deleted };

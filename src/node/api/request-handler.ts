@@ -122,7 +122,7 @@ export function checkText(name: string, text: string): string {
 }
 
 function checkOnce(once: Once | string): Once {
-  if (typeof once === 'string') return checkOnce({ key: once });
+  if (typeof once !== 'object' || once === null) return checkOnce({ key: once });
   if ('key' in once) {
     const { key } = once;
     if (typeof key === 'string' && key.length > 0 && key.length <= MAX_ONCE_KEY && key.isWellFormed()) return { key };

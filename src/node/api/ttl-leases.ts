@@ -1,7 +1,7 @@
 /** Leases for keys that are put with a TTL: each principal shares its own between its puts. */
 import type { Leases } from '../../api/coordination.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
-import { SharedLeases } from '../../api/shared-leases.ts';
+import { SHARED_OWNER, SharedLeases } from '../../api/shared-leases.ts';
 import { sleepAwareClock } from '../../base/environment.ts';
 import { withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
@@ -36,7 +36,13 @@ export class TtlLeases {
       {
         // Other puts wait for the grant, too, so a short time limit of this one must not end it.
         grant: async (leaseMs) =>
-          (await leases.grant({ ttlMs: leaseMs, timeoutMs: Math.max(timeoutMs, DEFAULT_TIMEOUT_MS) })).id,
+          (
+            await leases.grant({
+              ttlMs: leaseMs,
+              owner: SHARED_OWNER,
+              timeoutMs: Math.max(timeoutMs, DEFAULT_TIMEOUT_MS),
+            })
+          ).id,
         wait: (granted) => withErrorOutcome('none', within(this.#env, remainingMs(), granted)),
         renew: (lease) => withErrorOutcome('none', leases.renew(lease, { timeoutMs: remainingMs() })),
       },

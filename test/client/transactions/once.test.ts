@@ -42,13 +42,10 @@ describe('a string', () => {
     expect([...(await all(adding())), ...(await all(adding()))]).toMatchObject([{ value: 1290 }, { value: 1290 }]);
   });
 
-  test('is no key if it is empty, and causes a warning', async () => {
+  test('is refused if it is empty or too long', async () => {
     const revenue = shop.client.counter('revenue');
-    for (const _ of [1, 2]) await all(revenue.add(1, { once: '' }));
-    expect([...(await all(revenue.get())), shop.warnings]).toEqual([
-      2,
-      [expect.stringContaining('once is not a string of 1')],
-    ]);
+    const results = await all(...['', 'k'.repeat(256)].map((once) => revenue.add(1, { once })));
+    expect([...results, ...(await all(revenue.get()))]).toEqual(['ERR_INVALID_ARGUMENT', 'ERR_INVALID_ARGUMENT', 0]);
   });
 });
 
@@ -66,14 +63,9 @@ describe('request', () => {
     expect(await shop.stored(`once/${key}`)).toEqual({ result: -30, request: '94eefad1691d05c1' });
   });
 
-  test('a key that is no string ignores a ttl, as in 0.8.0, and causes a warning', async () => {
-    const payOnce = (): Promise<number> => shop.client.transact(debit, { once: { key: 42 as never, ttl: 3600 } });
-    await shop.all(payOnce());
-    await shop.cluster.advance('20s');
-    expect([await shop.all(payOnce()), shop.warnings]).toEqual([
-      [-30],
-      [expect.stringContaining('once.ttl is ignored')],
-    ]);
+  test('a key that is no string is refused together with a ttl', async () => {
+    const paying = shop.client.transact(debit, { once: { key: 42 as never, ttl: 3600 } });
+    expect(await shop.all(paying)).toEqual(['ERR_INVALID_ARGUMENT']);
   });
 
   test('a record without a request fits each repetition', async () => {

@@ -1,7 +1,8 @@
 /** Pages of `tx.list`, and what `tx.put` does with TTLs, long numbers and overlapping reads. */
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
 import type { KeyTransaction, TransactionListOptions } from '../../../src/client/index.ts';
+import * as fc from '../../support/property.ts';
 import { SimShop, times } from './sim-shop.ts';
 
 const shop = new SimShop();
@@ -100,25 +101,10 @@ describe('ttl', () => {
     expect([...(await all(holding)), await stored('hold')]).toEqual([undefined, 1]);
   });
 
-  test.each([null, 0, false, Infinity])('the TTL %o means none', async (ttl) => {
-    await all(shop.client.transact((tx) => tx.put('k', 1, { ttl: ttl as never })));
-    expect(await all(shop.other.get('k'))).toMatchObject([{ lease: null }]);
-  });
-
-  test.each([0, Number.NaN, Infinity])('the TTL %o keeps the old TTL, and causes one warning', async (ttl) => {
-    vi.resetModules();
-    const { simCluster } = await import('../../../src/testing/index.ts');
-    const cluster = await simCluster({ seed: 1, nodes: 1 });
-    onTestFinished(() => cluster.close());
-    const client = cluster.client();
-    for (const given of ['2s', undefined, null, false]) {
-      await cluster.run(client.transact((tx) => tx.put('seat', 'held', { ttl: given as never })));
-    }
-    expect(shop.warnings).toEqual([]);
-    for (const state of ['paid', 'sent']) await cluster.run(client.transact((tx) => tx.put('seat', state, { ttl })));
-    expect(shop.warnings).toEqual([expect.stringMatching(`ttl ${ttl} of "seat".*tx.delete.* before tx.put`)]);
-    await cluster.advance('3s');
-    expect(await cluster.run(client.get('seat'))).toBeNull();
+  test.each([null, 0, false, '', Number.NaN, Infinity])('the TTL %o is refused, with the remedy', async (ttl) => {
+    const putting = shop.client.transact((tx) => tx.put('k', 1, { ttl: ttl as never }));
+    await expect(shop.cluster.run(putting)).rejects.toThrow('call tx.delete() before tx.put()');
+    expect(await all(shop.other.get('k'))).toEqual([null]);
   });
 
   test('a deletion before a put makes a key permanent, alone and in a shared commit', async () => {
@@ -139,12 +125,11 @@ describe('ttl', () => {
     expect(values).toEqual(['paid', 'paid', 'paid, sent', 'paid']);
   });
 
-  test('an invalid TTL is refused, and another option causes a warning', async () => {
+  test('an invalid TTL and an unknown option are refused', async () => {
     const calls = [{ ttl: '2d' }, { tll: '2s' }].map((options) =>
       shop.client.transact((tx) => tx.put('k', 1, options)),
     );
-    expect(await all(...calls)).toEqual(['ERR_INVALID_ARGUMENT', undefined]);
-    expect(shop.warnings).toEqual([expect.stringContaining('tx.put() ignores the unknown option tll')]);
+    expect(await all(...calls)).toEqual(['ERR_INVALID_ARGUMENT', 'ERR_INVALID_ARGUMENT']);
   });
 });
 
@@ -163,13 +148,16 @@ describe('long numbers', () => {
       change(({ lines }) => ({ lines: lines.toReversed() })),
     );
     const value = '{"customer":1234567890123456789,"lines":[{"id":2},{"id":9007199254740993}],"state":"paid"}';
-    expect([...(await all(shop.client.get('order'))), shop.warnings]).toMatchObject([{ value }, []]);
+    expect(await all(shop.client.get('order'))).toMatchObject([{ value }]);
   });
 
-  test('a rounded copy causes a warning', async () => {
+  test('a rounded copy is refused each time', async () => {
     await all(shop.client.put('orders/1', ORDER));
-    await all(shop.client.transact(async (tx) => tx.put('archive', await tx.list({ prefix: 'orders/' }))));
-    expect(shop.warnings).toEqual([expect.stringContaining('may have changed the number 1234567890123456789')]);
+    for (const _ of [1, 2]) {
+      const copying = shop.client.transact(async (tx) => tx.put('archive', await tx.list({ prefix: 'orders/' })));
+      await expect(shop.cluster.run(copying)).rejects.toThrow('has rounded the number 1234567890123456789');
+    }
+    expect(await all(shop.client.get('archive'))).toEqual([null]);
   });
 });
 
@@ -178,14 +166,55 @@ describe('overlapping reads', () => {
     await all(shop.other.put('stock', 10));
     const take = async (tx: KeyTransaction): Promise<void> => tx.put('stock', (await tx.get<number>('stock'))! - 1);
     const results = await all(shop.client.transact((tx) => Promise.all([take(tx), tx.get('stock')])));
-    expect([...results, shop.warnings]).toEqual([[undefined, 10], []]);
+    expect(results).toEqual([[undefined, 10]]);
   });
 
-  test('two puts after them are committed as they are, and cause a warning that names tx.add', async () => {
+  test('parallel branches lose no change, or their transaction is refused', async () => {
+    const turns = fc.integer({ min: 0, max: 30 });
+    const branches = fc.array(fc.tuple(turns, turns), { minLength: 2, maxLength: 4 });
+    const pass = async (count: number): Promise<void> => {
+      for (let turn = 0; turn < count; turn++) await Promise.resolve();
+    };
+    const property = fc.asyncProperty(branches, fc.boolean(), async (delays, hasRead) => {
+      await all(shop.other.put('stock', 10));
+      const order = shop.client.transact(async (tx) => {
+        if (hasRead) await tx.get('stock');
+        const take = async ([before, between]: readonly [number, number]): Promise<void> => {
+          await pass(before);
+          const left = (await tx.get<number>('stock'))!;
+          await pass(between);
+          tx.put('stock', left - 1);
+        };
+        // Even a function that catches the refusal writes nothing.
+        await Promise.allSettled(delays.map(take));
+      });
+      const [result] = await all(order);
+      expect([result, await stored('stock')]).toEqual(
+        result === undefined ? [undefined, 10 - delays.length] : ['ERR_INVALID_ARGUMENT', 10],
+      );
+    });
+    await fc.assert(property, { numRuns: 200 });
+  });
+
+  test('a transfer from an account to itself is refused', async () => {
+    await all(shop.other.put('ann', 10));
+    const transfer = shop.client.transact(async (tx) => {
+      const [from, to] = [await tx.get<number>('ann'), await tx.get<number>('ann')];
+      tx.put('ann', from! - 3);
+      tx.put('ann', to! + 3);
+    });
+    expect([...(await all(transfer)), await stored('ann')]).toEqual(['ERR_INVALID_ARGUMENT', 10]);
+  });
+
+  test('lines of one item that are taken one after another are committed', async () => {
     await all(shop.other.put('stock', 10));
-    const takeTotal = async (tx: KeyTransaction): Promise<void> =>
-      tx.put('stock', (await tx.get<number>('stock'))! - 3);
-    await all(shop.client.transact((tx) => Promise.all([takeTotal(tx), takeTotal(tx)])));
-    expect([await stored('stock'), shop.warnings]).toEqual([7, [expect.stringContaining('tx.add()')]]);
+    await all(
+      shop.client.transact(async (tx) => {
+        for (const _ of [1, 2, 3]) {
+          if ((await tx.get('stock')) !== 0) tx.put('stock', (await tx.get<number>('stock'))! - 1);
+        }
+      }),
+    );
+    expect(await stored('stock')).toBe(7);
   });
 });

@@ -1,5 +1,5 @@
 /** A simulated node with two clients, for each test of a file. */
-import { beforeEach, vi } from 'vitest';
+import { beforeEach } from 'vitest';
 
 import { json, type Client, type KeyTransaction, type KvorumError } from '../../../src/client/index.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/index.ts';
@@ -13,19 +13,13 @@ export class SimShop {
   link!: LinkedClient['link'];
   /** Another process, with JSON values. */
   other!: Client<unknown>;
-  warnings: string[] = [];
 
   constructor(options: SimClusterOptions = {}) {
     beforeEach(async () => {
       this.cluster = await simCluster({ seed: 1, nodes: 1, ...options });
       ({ client: this.client, link: this.link } = linkedClient(this.cluster));
       this.other = this.cluster.client().with(json());
-      this.warnings = [];
-      const spy = vi.spyOn(process, 'emitWarning').mockImplementation((text) => void this.warnings.push(String(text)));
-      return () => {
-        spy.mockRestore();
-        this.cluster.close();
-      };
+      return () => this.cluster.close();
     });
   }
 

@@ -11,9 +11,6 @@ import { MAX_CACHED_BYTES, MAX_CACHED_VALUES, ValueCache } from '../../../src/cl
 
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as () => void;
-/** No value becomes too old for a read. */
-const STOPPED = { ...REAL_ENVIRONMENT, leaseNow: () => 0 };
-const SHARED = { isSoleWriter: false };
 const place: ValuePlace = {
   store: {},
   read: async () => ({ bytes: null }),
@@ -27,7 +24,7 @@ test.for([
   'after ten times as many values of $size bytes as it holds, the cache has levelled off',
   { timeout: 120_000 },
   async ({ size, held }) => {
-    const [queues, cache, shard] = [new ChangeQueues(REAL_ENVIRONMENT), new ValueCache(STOPPED), new AbortController()];
+    const [queues, cache, shard] = [new ChangeQueues(REAL_ENVIRONMENT), new ValueCache(), new AbortController()];
     const value = new Uint8Array(size);
     let count = 0;
     const fillTo = async (last: number): Promise<number> => {
@@ -35,12 +32,12 @@ test.for([
         const key = String(count++);
         await queues.run(key, {
           key,
-          place: cache.before(place, key, shard, SHARED),
+          place: cache.before(place, key, shard, false),
           codec: bytes,
           change: () => value,
           timeoutMs: 60_000,
         });
-        if (count % 50 === 0) cache.get('0', place, SHARED);
+        if (count % 50 === 0) cache.get('0', place);
       }
       // Buffers are freed by the collection after their last reference.
       for (const _ of [1, 2]) collect();
@@ -49,8 +46,8 @@ test.for([
     };
     const [empty, full, later] = [await fillTo(0), await fillTo(2 * held), await fillTo(10 * held)];
     expect(later - empty).toBeLessThan(1.3 * (full - empty));
-    expect(['0', '1'].map((key) => cache.get(key, place, SHARED) !== undefined)).toEqual([true, false]);
+    expect(['0', '1'].map((key) => cache.get(key, place) !== undefined)).toEqual([true, false]);
     shard.abort();
-    expect(cache.get('0', place, SHARED)).toBeUndefined();
+    expect(cache.get('0', place)).toBeUndefined();
   },
 );

@@ -9,8 +9,6 @@ import {
   bytes,
   FENCE_SQL,
   json,
-  put,
-  value,
   type Client,
   type Entities,
   type KvorumError,
@@ -18,7 +16,6 @@ import {
   type ShardInstance,
 } from '../../../src/client/index.ts';
 import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
-import { UNKNOWN_OUTCOME_MS } from '../../../src/client/updates/own-writes.ts';
 import { MAX_UNKNOWN_OUTCOMES } from '../../../src/client/updates/value-cache.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
@@ -165,13 +162,13 @@ describe('entities', () => {
     await cluster.until(() => instance.owned.length === 16, 'the instance has its shards');
   });
 
-  test('a read after an update costs no request, and an edit by hand is not overwritten', async () => {
+  test('an edit by hand is not overwritten, and a read ends with the lease', async () => {
     const counts = instance.entities<number>({ prefix: 'n/' });
     await all(counts.update('a', plusOne));
     await all(client.put('n/a', '7'));
     expect(await all(counts.update('a', plusOne))).toEqual([8]);
+    expect(await all(counts.get('a'))).toEqual([8]);
     link.isCut = true;
-    expect(await counts.get('a')).toBe(8);
     await cluster.advance('5s');
     expect(await all(counts.get('a'))).toEqual(['ERR_NOT_OWNER']);
   });
@@ -185,50 +182,20 @@ describe('entities', () => {
     expect(await all(client.get('n/a'))).toMatchObject([{ value: '40', version: 5 }]);
   });
 
-  test('a read sees the write of another client after a second', async () => {
+  test('a read sees the write of another client immediately, even alongside an earlier read', async () => {
     const counts = instance.entities<number>({ prefix: 'n/' });
+    const other = cluster.client();
     await all(counts.update('a', plusOne));
-    await all(cluster.client().put('n/a', '7'));
-    expect(await all(counts.get('a'))).toEqual([1]);
-    await cluster.advance('1s');
-    expect(await all(counts.get('a'))).toEqual([7]);
-  });
-
-  test('a read sees each write of its own client at once, and writes of other keys leave it cached', async () => {
-    const counts = instance.entities<number>({ prefix: 'n/' });
-    const writes: [() => Promise<unknown>, number | null][] = [
-      [() => client.put('n/a', '1'), 1],
-      [() => client.scoped('n/').update('a', () => '2'), 2],
-      [() => client.delete(new TextEncoder().encode('n/a')), null],
-      [() => client.txn({ if: [value('n/a').is('0')], else: [put('n/a', '3')] }), 3],
-      [() => client.scoped('n/').transact((tx) => tx.put('a', 4)), 4],
-      [() => client.deleteRange({ prefix: 'n' }), null],
-    ];
-    for (const [write, expected] of writes) {
-      // The commit of a change that throws writes no key.
-      await all(counts.update('a', (): never => JSON.parse('') as never));
-      await cluster.run(write());
-      expect(await all(counts.get('a'))).toEqual([expected]);
+    for (const written of [5, 6, 7]) {
+      const writing = other.put('n/a', String(written)).then(() => counts.get('a'));
+      expect((await all(counts.get('a'), writing))[1]).toBe(written);
     }
-    await all(client.put('n/b', '1'));
-    link.isCut = true;
-    expect(await counts.get('a')).toBeNull();
   });
 
-  test('nothing is cached while a write of the client has an unknown outcome', async () => {
+  test('an unknown option of get or update is refused', async () => {
     const counts = instance.entities<number>({ prefix: 'n/' });
-    await all(counts.update('a', plusOne));
-    link.isCut = true;
-    expect(await all(client.put('n/a', '5', { timeout: 100 }))).toEqual(['ERR_TIMEOUT']);
-    link.isCut = false;
-    const readsAround = async (late: string): Promise<unknown[]> => {
-      const before = await all(counts.get('a'));
-      await all(cluster.client().put('n/a', late));
-      return [...before, ...(await all(counts.get('a')))];
-    };
-    expect(await readsAround('5')).toEqual([1, 5]);
-    await cluster.advance(UNKNOWN_OUTCOME_MS);
-    expect(await readsAround('6')).toEqual([5, 5]);
+    const calls = [counts.get('a', { timeoutMs: 1 } as never), counts.update('a', plusOne, { replce: true } as never)];
+    expect(await all(...calls)).toEqual(['ERR_INVALID_ARGUMENT', 'ERR_INVALID_ARGUMENT']);
   });
 
   test('two spellings of an id and plain SQL lose no update of a row, and old => old saves nothing', async () => {
@@ -523,7 +490,7 @@ describe('entities', () => {
     expect(await all(counts.update('a', () => 7, { timeout: 100 }))).toEqual(['ERR_TIMEOUT']);
     link.isCut = false;
     for (const next of between) await all(counts.update('a', () => next));
-    await cluster.advance(10 * UNKNOWN_OUTCOME_MS);
+    await cluster.advance('10m');
     expect(await all(counts.get('a'))).toEqual([first]);
     await all(cluster.client().put('n/a', '7'));
     expect(await all(counts.get('a'))).toEqual([7]);

@@ -50,7 +50,7 @@ export const CALLS: readonly (readonly [values: readonly unknown[], ...calls: Ca
     (c, x) => c.withElection(x, () => c.election(x).leader()),
     (c, x) => c.barrier(x, 1).enter(),
     (c, x) => c.locks.list({ after: x }),
-    (c, x) => c.put('k', 'v', { once: { key: x } }),
+    (c, x) => c.put('k', 'v', { once: { key: x ?? 'k' } }),
     (c, x) => closed(c.services.register(x, { address: 'h:1' })),
     (c, x) => c.shards(x).create({ shards: 16 }),
     (c, x) => closed(c.election('e').campaign({ value: x })),
@@ -63,7 +63,7 @@ export const CALLS: readonly (readonly [values: readonly unknown[], ...calls: Ca
     (c, x) => c.counter('n').add(x),
     (c, x) => closed(c.semaphore('s', x)),
     (c, x) => c.put('k', 'v', { condition: x }),
-    (c, x) => c.locks.break('l', { token: x }),
+    (c, x) => c.locks.break('l', { token: x ?? 1 }),
     (c, x, k) => c.txn({ if: [k.version('k').is(x)] }),
   ],
   [
@@ -93,7 +93,7 @@ export const CALLS: readonly (readonly [values: readonly unknown[], ...calls: Ca
   ],
   [[0, 200], (c, x) => c.withLock('l', () => c.lock('l', { wait: x })), (c, x) => c.barrier('b', 2).enter({ wait: x })],
   [[2e4, 2e6], (c, x) => c.put('zz', 'v'.repeat(x))],
-  [[{}, { filter: () => true }, { limit: 'none' }], (c, x) => c.get('k', x), (c, x) => c.members.list(x)],
+  [[{}, { filter: undefined }], (c, x) => c.get('k', x), (c, x) => c.members.list(x)],
 ];
 
 const listOf = (text: string): string[] => text.trim().split(/\s*[|\n]\s*/u);

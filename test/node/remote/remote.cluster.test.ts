@@ -99,7 +99,7 @@ test('ranges, lists and transactions', async () => {
   const page = await remote.list({ prefix: 'r/', limit: 2 });
   expect(plain(page)).toEqual(plain(await node.list({ prefix: 'r/', limit: 2 })));
   const next = await remote.list({ cursor: page.nextCursor!, keysOnly: true });
-  expect(plain(next)).toEqual(plain(await node.list({ cursor: page.nextCursor!, keysOnly: true })));
+  expect(plain(next)).toEqual(plain(await node.list({ prefix: '', cursor: page.nextCursor!, keysOnly: true })));
   expect(next.entries[0]).not.toHaveProperty('value');
   expect(await remote.list({ start: 'r/a', end: 'r/c', countOnly: true })).toMatchObject({ count: 2, entries: [] });
   const request = {

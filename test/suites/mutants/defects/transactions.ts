@@ -359,11 +359,11 @@ export const transactions = inArea('transactions', [
     replace: 'json',
   },
   {
-    name: 'overlapping-reads-cause-no-warning',
+    name: 'second-put-loses-the-first',
     file: 'src/client/transactions/overlapping-reads.ts',
-    about: 'A change that may be lost causes a warning.',
-    find: 'if (count === 0) return;',
-    replace: 'if (count >= 0) return;',
+    about: 'A put that may rest on an outdated read is refused.',
+    find: 'use.unusedReads > 0 && ',
+    replace: 'false && ',
   },
   {
     name: 'string-as-once-protects-nothing',

@@ -87,13 +87,6 @@ export const updates = inArea('shards', [
     replace: '',
   },
   {
-    name: 'entity-outlives-a-failed-write',
-    file: 'src/client/updates/own-writes.ts',
-    about: 'Nothing is cached while a write has an unknown outcome.',
-    find: '? Number.NaN :',
-    replace: '? 0 :',
-  },
-  {
     name: 'entity-outlives-its-shard',
     file: 'src/client/updates/value-cache.ts',
     about: 'The end of a shard drops its values.',
@@ -122,18 +115,18 @@ export const updates = inArea('shards', [
     replace: '{ detectsWriters: false,',
   },
   {
-    name: 'entity-never-grows-old',
-    file: 'src/client/updates/value-cache.ts',
-    about: 'A cached read is at most a second old.',
-    find: '>= MAX_AGE_MS',
-    replace: '>= 100 * MAX_AGE_MS',
+    name: 'entity-hides-another-writer',
+    file: 'src/client/updates/instance-entities.ts',
+    about: 'Only a sole writer reads from memory.',
+    find: 'isSoleWriter && request.change === null',
+    replace: 'request.change === null',
   },
   {
     name: 'sole-writer-hides-a-late-write',
     file: 'src/client/updates/value-cache.ts',
     about: 'A sole writer trusts no value that a write with an unknown outcome may replace.',
-    find: 'cached.isUncertain ? undefined : cached.value',
-    replace: 'cached.value',
+    find: 'cached?.isUncertain === false ? cached.value : undefined',
+    replace: 'cached?.value',
   },
   {
     name: 'sole-writer-forgets-a-late-creation',
@@ -148,13 +141,6 @@ export const updates = inArea('shards', [
     about: 'A sole writer that cannot note an unknown outcome trusts no further value of the shard.',
     find: 'unknown.size >= MAX_UNKNOWN_OUTCOMES || ',
     replace: '',
-  },
-  {
-    name: 'entity-hides-an-own-write',
-    file: 'src/client/updates/own-writes.ts',
-    about: 'A read sees the writes of its own client.',
-    find: 'this.#counts[at]!++',
-    replace: 'void at',
   },
   {
     name: 'update-erases-unknown-fields',
