@@ -1,5 +1,5 @@
 /** One run of a flow as text. */
-import { childrenText, foldFields } from '../../src/kit/tools.ts';
+import { awaitedBeforeEnd, childrenText, foldFields, settlementsOf } from '../../src/kit/tools.ts';
 import type { RunDescription, RunError, RunRepair, StepDescription, UndoDescription } from '../../src/kit/tools.ts';
 import { durationOf } from './kit-output.ts';
 import { printable, table } from './output.ts';
@@ -14,7 +14,7 @@ export function showRun(run: RunDescription): string {
   const width = Math.max(...facts.map(([name]) => name.length));
   const parts = [facts.map(([name, text]) => `${name.padEnd(width)}  ${printable(text!)}\n`).join('')];
   if (run.steps.length > 0 || run.omittedSteps > 0) {
-    const rows = [...run.steps.map(stepRow), ...undoRows(run.steps)].map((row) => row.map(printable));
+    const rows = [...run.steps.map((step) => stepRow(step, run)), ...undoRows(run)].map((row) => row.map(printable));
     const omitted =
       run.omittedSteps === 0 ? '' : `further steps, for which the record had no room: ${run.omittedSteps}\n`;
     parts.push(table(['STEP', 'STATE', 'STARTED', 'TOOK', 'ATTEMPTS', 'OUTCOME'], rows) + omitted);
@@ -48,6 +48,7 @@ function factsOf(run: RunDescription): readonly Fact[] {
     ['parent', run.parent === undefined ? null : `${run.parent.flow} ${run.parent.id}`],
     ['state', run.state],
     ['reason', reason === error?.message ? null : reason],
+    ['waits for', awaitedBeforeEnd(run)],
     ['started', run.startedAt === null ? null : timeOf(run.startedAt)],
     ['ended', run.endedAt === null ? null : timeOf(run.endedAt)],
     ['input', input === null ? null : jsonOf(input, run.isInputShortened)],
@@ -72,9 +73,11 @@ function errorFacts(name: string, error: RunError | null | undefined): readonly 
   ];
 }
 
-function stepRow(step: StepDescription): readonly string[] {
+function stepRow(step: StepDescription, { repairs }: RunDescription): readonly string[] {
   const isWait = step.type !== 'step' && step.type !== 'tx';
-  return [step.name, step.state, ...timeCells(step), isWait ? '-' : String(step.attempts), outcomeOf(step)];
+  const { ofStep } = settlementsOf(repairs, step);
+  const outcome = ofStep === undefined ? outcomeOf(step) : settledText(ofStep);
+  return [step.name, step.state, ...timeCells(step), isWait ? '-' : String(step.attempts), outcome];
 }
 
 function childRows({ name, children }: StepDescription): readonly (readonly string[])[] {
@@ -84,15 +87,24 @@ function childRows({ name, children }: StepDescription): readonly (readonly stri
 }
 
 /** In the order of the undos. */
-function undoRows(steps: readonly StepDescription[]): readonly (readonly string[])[] {
-  return steps.toReversed().flatMap(({ name, undo }) => {
+function undoRows({ steps, repairs }: RunDescription): readonly (readonly string[])[] {
+  return steps.toReversed().flatMap((step) => {
+    const { name, undo } = step;
     if (undo === null) return [];
+    const { ofUndo } = settlementsOf(repairs, step);
+    // The description counts the settlement as the last attempt.
+    if (ofUndo)
+      return [[`undo of ${name}`, 'settled', ...timeCells(undo), `${undo.attempts - 1}`, settledText(ofUndo)]];
     const { state, attempts, error } = undo;
     const what = undo.isRepeatingStep === true ? 'repetition' : 'undo';
     return [
       [`${what} of ${name}`, state, ...timeCells(undo), String(attempts), error === null ? '-' : errorText(error)],
     ];
   });
+}
+
+function settledText({ note = '-', withoutEffect }: RunRepair): string {
+  return `settled by hand${withoutEffect ? ', without effect' : ''}: ${note}`;
 }
 
 function repairRow({ action, at, author, claimedAuthor, step = '-', note = '-' }: RunRepair): readonly string[] {

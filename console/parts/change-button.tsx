@@ -3,7 +3,7 @@ import { useEffect, useId, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren, JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { minutesLeft } from '../tab/changes.ts';
+import { isReadToken, minutesLeft } from '../tab/changes.ts';
 import { cluster, status } from '../tab/live.ts';
 import { visibleName } from '../state/text.ts';
 import { Copy } from './copy.tsx';
@@ -33,10 +33,20 @@ interface DialogProps extends Props {
 /** Raises the feature level after all members were upgraded. */
 const FINISH_UPGRADE = 'kvorum upgrade --finish';
 
+/** Stands in place of the buttons of an item while changes are not allowed. */
+export function ReadOnlyHint(): JSX.Element | null {
+  if (minutesLeft.value !== null) return null;
+  return (
+    <small class="hint soft">
+      To change this, {isReadToken.value ? 'sign in with another token' : 'press the lock at the top'}.
+    </small>
+  );
+}
+
 /** Opens a dialog that names the consequences, and runs the change if the user agrees. */
-export function ChangeButton(props: Props): JSX.Element | null {
+export function ChangeButton(props: Props): JSX.Element {
   const [isOpen, setOpen] = useState(false);
-  if (minutesLeft.value === null && !isOpen) return null;
+  if (minutesLeft.value === null && !isOpen) return <ReadOnlyHint />;
   return (
     <>
       <Trigger {...props} onClick={() => setOpen(true)} />
@@ -49,10 +59,15 @@ export function ChangeButton(props: Props): JSX.Element | null {
 export function DirectButton({ title, isDanger = false, run }: ButtonProps): JSX.Element {
   const [problem, setProblem] = useState<string | null>(null);
   const isAllowed = minutesLeft.value !== null;
-  const start = async (): Promise<void> => setProblem(await problemOf(run));
+  const isBusy = useRef(false);
+  const start = async (): Promise<void> => {
+    if (isBusy.current) return;
+    isBusy.current = true;
+    setProblem(await problemOf(run).finally(() => (isBusy.current = false)));
+  };
   return (
     <>
-      {isAllowed && <Trigger title={title} isDanger={isDanger} onClick={() => void start()} />}
+      {isAllowed ? <Trigger title={title} isDanger={isDanger} onClick={() => void start()} /> : <ReadOnlyHint />}
       {problem !== null && (
         <span class="problem" role="alert">
           {problem}
@@ -70,7 +85,13 @@ interface TriggerProps extends Pick<ButtonProps, 'title' | 'isDanger'> {
 export function Trigger({ title, isDanger = false, onClick }: TriggerProps): JSX.Element {
   const isWaiting = status.value?.hasLeader === false;
   return (
-    <button type="button" class={`button ${isDanger ? 'danger' : ''}`} disabled={isWaiting} onClick={onClick}>
+    <button
+      type="button"
+      class={`button ${isDanger ? 'danger' : ''}`}
+      disabled={isWaiting}
+      // The second click of a double click may hit a button that has taken the place of this one.
+      onClick={({ detail }) => detail < 2 && onClick()}
+    >
       {isWaiting ? 'Waiting for a leader' : title}
     </button>
   );

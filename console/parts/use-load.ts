@@ -22,6 +22,8 @@ type State<T> = Omit<Loaded<T>, 'reload'> & { readonly path: string | null };
 
 const NOTHING = { data: null, revision: 0, at: 0, isOld: false, error: null } as const;
 
+const ROWS = /[?&](?:limit|rows)=\d+/u;
+
 export interface LoadOptions<T> {
   /** Reads the data with several requests. The path then only identifies the data. */
   readonly read?: (signal: AbortSignal) => Promise<T>;
@@ -97,6 +99,7 @@ export function useLoad<T>(path: string | null, { headers, version, read: readDa
       unsubscribe();
     };
   }, [path, version]);
-  const current = state.path === path ? state : { path, ...NOTHING };
+  // A list stays while more of its rows are read. Otherwise the page would shrink, and scroll up.
+  const current = state.path?.replace(ROWS, '') === path?.replace(ROWS, '') ? state : { path, ...NOTHING };
   return { ...current, reload: () => load.current() };
 }

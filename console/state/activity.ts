@@ -53,7 +53,9 @@ export function lineOf({ kind, subject, detail }: ClusterEvent): EventLine {
   const isElection = detail['type'] === 'election';
   return {
     ...plain,
-    text: `granted${owner === '' ? '' : ` to ${owner}`}`,
+    ...(change === 'broken'
+      ? { text: `broken${owner && `, taken from ${owner}`}`, tone: 'warn' }
+      : { text: `granted${owner && ` to ${owner}`}` }),
     href: addressOf(isElection ? 'elections' : 'locks', subject),
   };
 }

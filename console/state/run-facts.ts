@@ -17,13 +17,14 @@ export interface ErrorPart {
   readonly fields: object | null;
 }
 
-/** Returns the error and each of its causes. */
-export function errorParts(error: RunError | null | undefined): readonly ErrorPart[] {
+/** Returns the error and each of its causes. `above`: message of the enclosing error. */
+export function errorParts(error: RunError | null | undefined, above?: string): readonly ErrorPart[] {
   if (error === null || error === undefined) return [];
   const { name, message, fields = null, cause } = error;
   const kind = typeof name === 'string' && name !== 'Error' ? `${name}: ` : '';
   const { shown, folded } = foldFields(error);
-  return [{ line: `${kind}${message} ${shown}`.trimEnd(), fields: folded === 0 ? null : fields }, ...errorParts(cause)];
+  const line = `${kind}${message === above ? '' : `${message} `}${shown}`.replace(/:? $/u, '');
+  return [{ line, fields: folded === 0 ? null : fields }, ...errorParts(cause, message)];
 }
 
 /** Returns null for a step without a result. */

@@ -22,6 +22,10 @@ export function keepToken(token: string, onDevice: boolean): void {
   if (onDevice) localStorage.setItem(NAME, token);
 }
 
+export function hasToken(): boolean {
+  return (read(sessionStorage) ?? read(localStorage)) !== null;
+}
+
 export function forgetToken(): void {
   sessionStorage.removeItem(NAME);
   localStorage.removeItem(NAME);

@@ -13,6 +13,7 @@ import { NoticeBar } from '../parts/notice.tsx';
 import type { PageName } from '../state/address.ts';
 import { visibleName } from '../state/text.ts';
 import { switchTheme } from '../tab/theme.ts';
+import { forgetToken, hasToken } from '../tab/token.ts';
 import { ActivityPage } from './activity.tsx';
 import { DhtPage } from './dht.tsx';
 import { ElectionsPage } from './elections.tsx';
@@ -65,6 +66,11 @@ export function Frame(): JSX.Element {
           <Search />
           <span class="gap" />
           <AccessButton />
+          {!needsToken.value && hasToken() && (
+            <button type="button" class="btn square" aria-label="Sign out" title="Sign out" onClick={signOut}>
+              <Icon name="signOut" />
+            </button>
+          )}
           <button
             type="button"
             class="btn square"
@@ -86,6 +92,12 @@ export function Frame(): JSX.Element {
       {isHelpOpen.value && <Help />}
     </>
   );
+}
+
+/** The reload also removes all data that the token has read. */
+function signOut(): void {
+  forgetToken();
+  location.reload();
 }
 
 function SignInAgain(): JSX.Element {

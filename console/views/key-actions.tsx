@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 
 import { announce, change, minutesLeft } from '../tab/changes.ts';
 import { connection } from '../tab/live.ts';
-import { ChangeButton, DirectButton } from '../parts/change-button.tsx';
+import { ChangeButton, CommandLine, DirectButton, ReadOnlyHint } from '../parts/change-button.tsx';
 import { commandLine, keyWords } from '../state/command-line.ts';
 import { bytesOf, pathOfKey, withQuery } from '../state/key-path.ts';
 import type { NamedKey } from '../state/key-path.ts';
@@ -17,8 +17,13 @@ interface Props {
   readonly onEdit: () => void;
 }
 
-export function KeyActions({ named, entry, isNewest, onEdit }: Props): JSX.Element | null {
-  if (minutesLeft.value === null) return null;
+export function KeyActions({ named, entry, isNewest, onEdit }: Props): JSX.Element {
+  if (minutesLeft.value === null)
+    return (
+      <div class="buttons">
+        <ReadOnlyHint />
+      </div>
+    );
   if (!isNewest) {
     return (
       <div class="buttons">
@@ -46,6 +51,26 @@ export function KeyActions({ named, entry, isNewest, onEdit }: Props): JSX.Eleme
         </ChangeButton>
       )}
     </div>
+  );
+}
+
+interface DeletedProps {
+  readonly named: NamedKey;
+  /** Last version before the deletion. */
+  readonly entry: Entry;
+}
+
+/** The ways to bring back a deleted key. */
+export function DeletedKeyActions({ named, entry }: DeletedProps): JSX.Element {
+  const command = commandLine(['kvorum', 'undo', '--revision', String(entry.modRevision), ...keyWords(named)]);
+  return (
+    <>
+      <div class="buttons">
+        <DirectButton title={`Restore version ${entry.version}`} run={() => restore(named, entry)} />
+      </div>
+      {/* The command skips the keys of leases. */}
+      {entry.lease === null && <CommandLine title="Restore with a command" text={command} />}
+    </>
   );
 }
 
@@ -87,6 +112,9 @@ export async function readEntry(named: NamedKey): Promise<Entry | null> {
 /** Writes an old version again. Its lease may have ended, so the key keeps the present one. */
 async function restore(named: NamedKey, old: Entry): Promise<void> {
   const current = await readEntry(named);
+  if (current?.value === old.value && current.encoding === old.encoding && current.contentType === old.contentType) {
+    return announce('The key already has this value');
+  }
   const condition = current === null ? { 'if-none-match': '*' } : ifVersion(current.modRevision);
   const settings = { contentType: old.contentType, lease: current?.lease ?? null };
   const written = await putValue(named, settings, bytesOf(old), condition);

@@ -1,8 +1,9 @@
 /** Editor of a value. It never overwrites a change of somebody else without asking. */
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
+import { hasUnsavedEdit } from '../tab/address-bar.ts';
 import { minutesLeft } from '../tab/changes.ts';
 import { ChangeDialog } from '../parts/change-button.tsx';
 import { commandLine, keyWords, putCommand } from '../state/command-line.ts';
@@ -34,6 +35,13 @@ export function KeyEditor({ named, entry, onClose }: Props): JSX.Element {
   const [current, setCurrent] = useState<Current | null>(null);
   const before = opened.entry ?? NOTHING;
   const isAllowed = minutesLeft.value !== null;
+  // A number or a word such as `true` is JSON too, but often only text.
+  const mayBeJson = /^\s*[[{]/u.test(before.value) || entry.contentType.includes('json');
+  const breaksJson = isSaving && mayBeJson && isJson(before.value) && !isJson(text);
+  useLayoutEffect(() => {
+    hasUnsavedEdit.value = text !== entry.value;
+    return () => void (hasUnsavedEdit.value = false);
+  }, [text]);
   const save = async (): Promise<void> => {
     // The lease of a deleted key may have ended.
     const settings = opened.entry ?? { contentType: entry.contentType, lease: null };
@@ -89,7 +97,8 @@ export function KeyEditor({ named, entry, onClose }: Props): JSX.Element {
       )}
       {isSaving && (
         <ChangeDialog
-          title="Save"
+          title={breaksJson ? 'Save invalid JSON' : 'Save'}
+          isDanger={breaksJson}
           command={
             opened.entry === null
               ? commandLine(['kvorum', 'put', '--if-absent', '--file', 'FILE', ...keyWords(named)])
@@ -98,11 +107,21 @@ export function KeyEditor({ named, entry, onClose }: Props): JSX.Element {
           run={save}
           onClose={() => setSaving(false)}
         >
+          {breaksJson && <p class="problem">The stored value is JSON, but your text is not. Its readers may fail.</p>}
           <ValueDifference before={before} after={{ value: text, encoding: 'utf8' }} />
         </ChangeDialog>
       )}
     </form>
   );
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 interface ConflictProps {

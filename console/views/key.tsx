@@ -1,5 +1,5 @@
 /** One key: its value, history and changes. */
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { address } from '../tab/address-bar.ts';
@@ -11,7 +11,7 @@ import { bytes, count, duration, moment, utc } from '../state/format.ts';
 import { pathOfKey } from '../state/key-path.ts';
 import type { NamedKey } from '../state/key-path.ts';
 import type { Entry, Lease, Version } from '../state/types.ts';
-import { KeyActions } from './key-actions.tsx';
+import { DeletedKeyActions, KeyActions } from './key-actions.tsx';
 import { KeyEditor } from './key-editor.tsx';
 import { Changes, useVersion, Value } from './value.tsx';
 
@@ -37,14 +37,21 @@ export function KeyView({ named, folder }: Props): JSX.Element {
   const { data, error } = loaded;
   const versions = data?.versions ?? [];
   const [newest] = versions;
-  const chosen = versions.find(({ modRevision }) => String(modRevision) === options['rev']) ?? newest;
+  const { rev } = options;
+  const chosen = rev === undefined ? newest : versions.find(({ modRevision }) => String(modRevision) === rev);
   const older = chosen === undefined ? undefined : versions[versions.indexOf(chosen) + 1];
   const isPut = chosen?.type === 'put';
   const compacted = data?.compactedRevision ?? 0;
   const value = useVersion(named, isPut ? chosen : undefined, chosen === newest ? null : compacted);
+  const lost = useVersion(named, chosen === newest && !isPut && older?.type === 'put' ? older : undefined, compacted);
+  const card = useRef<HTMLElement>(null);
+  // On a narrow screen, the key opens above the list, which the user may have scrolled down.
+  useEffect(() => {
+    if (card.current!.getBoundingClientRect().top < 0) card.current!.scrollIntoView();
+  }, []);
   const name = named.key.startsWith(folder) && named.key !== folder ? named.key.slice(folder.length) : named.key;
   return (
-    <section class="card key" aria-labelledby="key-name">
+    <section ref={card} class="card key" aria-labelledby="key-name">
       <header>
         <h2 id="key-name" class="mono cut" title={named.key}>
           <Name text={name} />
@@ -57,7 +64,13 @@ export function KeyView({ named, folder }: Props): JSX.Element {
       {data === null && error === null && <Loading />}
       {data === null && error !== null && <Problem error={error} />}
       {data !== null && newest === undefined && <p class="soft">Not found</p>}
+      {newest !== undefined && chosen === undefined && (
+        <p class="problem" role="alert">
+          The history below has no version with the revision <Name text={rev!} />.
+        </p>
+      )}
       {chosen !== undefined && <Facts version={chosen} isNewest={chosen === newest} />}
+      {edited === null && lost.data !== null && <DeletedKeyActions named={named} entry={lost.data} />}
       {edited !== null && <KeyEditor named={named} entry={edited} onClose={() => setEdited(null)} />}
       {edited === null && isPut && value.data !== null && (
         <>
@@ -74,12 +87,12 @@ export function KeyView({ named, folder }: Props): JSX.Element {
         isPut &&
         value.data === null &&
         (value.error === null ? <Loading /> : <Problem error={value.error} />)}
-      {edited === null && versions.length > 1 && (
+      {edited === null && versions.length > (chosen === undefined ? 0 : 1) && (
         <>
           {value.data !== null && older?.type === 'put' && (
             <Changes named={named} entry={value.data} before={older} compacted={compacted} />
           )}
-          <History named={named} versions={versions} chosen={chosen!} />
+          <History named={named} versions={versions} chosen={chosen} />
         </>
       )}
     </section>
@@ -141,7 +154,7 @@ interface FactsProps {
 interface HistoryProps {
   readonly named: NamedKey;
   readonly versions: readonly Version[];
-  readonly chosen: Version;
+  readonly chosen: Version | undefined;
 }
 
 function History({ named, versions, chosen }: HistoryProps): JSX.Element {

@@ -5,13 +5,21 @@ import type { KvorumError } from '../../src/errors.ts';
 import { address, open } from '../tab/address-bar.ts';
 import { announce, change } from '../tab/changes.ts';
 import { Age, Empty, Loading, Name, Problem, Share } from '../parts/basics.tsx';
-import { ChangeButton } from '../parts/change-button.tsx';
+import { ChangeButton, CommandLine } from '../parts/change-button.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { Icon } from '../parts/icon.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { readablePrefixes } from '../state/access.ts';
 import type { Caller } from '../state/access.ts';
-import { folderAddress, folderOf, keyAddress, placeInList, placeOf, prefixAddress } from '../state/address.ts';
+import {
+  addressOf,
+  folderAddress,
+  folderOf,
+  keyAddress,
+  placeInList,
+  placeOf,
+  prefixAddress,
+} from '../state/address.ts';
 import type { Options } from '../state/address.ts';
 import { commandLine } from '../state/command-line.ts';
 import { bytes, count, counted } from '../state/format.ts';
@@ -104,7 +112,7 @@ interface TableProps {
 }
 
 function KeyTable({ folder, selected }: TableProps): JSX.Element {
-  const { page, options } = address.value;
+  const { page, name, options } = address.value;
   const find = options['find'] ?? '';
   const limit = Math.min(MOST_ROWS, Number(options['rows']) || FIRST_ROWS);
   const prefix = folder + find;
@@ -143,9 +151,25 @@ function KeyTable({ folder, selected }: TableProps): JSX.Element {
       {error !== null && data === null && <KeysProblem error={error} />}
       {data === null && error === null && <Loading rows={8} />}
       {data !== null && <Rows list={data} folder={folder} prefix={prefix} selected={selected} shown={shown} />}
+      {data?.count === 0 && folder !== '' && find === '' && (
+        <CommandLine
+          title="If its keys were deleted by mistake"
+          text={commandLine([
+            'kvorum',
+            'undo',
+            `--prefix=${folder}`,
+            ...(options['undo'] === undefined ? ['--time', '10m'] : ['--revision', options['undo']]),
+          ])}
+        />
+      )}
       {data !== null && data.nextCursor !== null && (
-        <a class="button" href={limit < MOST_ROWS ? here({ rows: limit * 2 }) : here({ from: data.nextCursor })}>
-          Show more
+        <a
+          class="button"
+          href={
+            limit < MOST_ROWS ? addressOf(page, name, { ...options, rows: limit * 2 }) : here({ from: data.nextCursor })
+          }
+        >
+          {limit < MOST_ROWS ? 'Show more' : 'Next page'}
         </a>
       )}
     </section>
@@ -169,7 +193,9 @@ function DeleteFolder({
       confirm={folder}
       command={commandLine(['kvorum', 'del', `--prefix=${folder}`])}
       run={async () => {
-        await change({ method: 'DELETE', path: withQuery('/v1/kv', { prefix: folder }) });
+        const path = withQuery('/v1/kv', { prefix: folder });
+        const { data } = await change<{ readonly revision: number }>({ method: 'DELETE', path });
+        open(folderAddress(folder, { undo: data.revision - 1 }), true);
         announce(`${folder} deleted`);
       }}
     >

@@ -6,7 +6,7 @@ import { address, open } from '../tab/address-bar.ts';
 import { announce, change, minutesLeft } from '../tab/changes.ts';
 import { events } from '../tab/live.ts';
 import { Age, Empty, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
-import { ChangeDialog, Trigger } from '../parts/change-button.tsx';
+import { ChangeDialog, ReadOnlyHint, Trigger } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { Queue } from '../parts/queue.tsx';
@@ -261,6 +261,7 @@ export function BreakButton({ lock, title = 'Break lock' }: BreakProps): JSX.Ele
   const [opened, setOpened] = useState<Lock | null>(null);
   return (
     <>
+      {lock.holders.length > 0 && <ReadOnlyHint />}
       {minutesLeft.value !== null && lock.holders.length > 0 && (
         <Trigger title={title} isDanger onClick={() => setOpened(lock)} />
       )}

@@ -2,11 +2,11 @@
 import { useId, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import { concernsUndo, repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
+import { awaitedBeforeEnd, concernsUndo, readRun, repairRun, unsettledSteps } from '../../src/kit/browser-tools.ts';
 import type { RepairAction, RunDescription } from '../../src/kit/browser-tools.ts';
 import { announce, minutesLeft } from '../tab/changes.ts';
 import { Name } from '../parts/basics.tsx';
-import { ChangeDialog, Trigger } from '../parts/change-button.tsx';
+import { ChangeDialog, ReadOnlyHint, Trigger } from '../parts/change-button.tsx';
 import { repairClient } from '../tab/repair-client.ts';
 import { actionsOf, repairCommand, repairOf } from '../state/repair-form.ts';
 import type { RepairFields } from '../state/repair-form.ts';
@@ -29,10 +29,11 @@ interface Props {
 export function RunActions(props: Props): JSX.Element {
   // The dialog stays if the state of the run changes, so that it can show a refusal.
   const [action, setAction] = useState<RepairAction | null>(null);
-  const actions = minutesLeft.value === null ? [] : actionsOf(props.run);
+  const actions = actionsOf(props.run);
   return (
     <>
-      {actions.length > 0 && (
+      {actions.length > 0 && <ReadOnlyHint />}
+      {actions.length > 0 && minutesLeft.value !== null && (
         <div class="buttons">
           {actions.map((each) => (
             <Trigger key={each} {...ACTIONS[each]} onClick={() => setAction(each)} />
@@ -63,7 +64,11 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
     const repair = given.action === 'settle' ? { ...given, hasFailed: run.error !== null } : given;
     const settings = { author: 'console', startedAt: run.startedAt };
     const { isApplied } = await repairRun(repairClient, { service, flow, id }, repair, settings);
-    announce(isApplied ? `${flow} ${id} ${done}` : `Requested: it takes effect as soon as ${service} can perform it`);
+    // The run stays open until its undos have ended. If the read fails, the page shows that later.
+    const after = action === 'cancel' ? await readRun(repairClient, { service, flow, id }).catch(() => run) : null;
+    const awaited = after?.endedAt === null ? (awaitedBeforeEnd(after) ?? 'its undos') : null;
+    const text = awaited === null ? done : `is cancelled, but still open: it waits for ${awaited}`;
+    announce(isApplied ? `${flow} ${id} ${text}` : `Requested: it takes effect as soon as ${service} can perform it`);
     onChange();
   };
   const field = (key: 'step' | 'note' | 'json', label: string, isRequired = false): JSX.Element => (
@@ -108,7 +113,7 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
     <ChangeDialog {...{ title, isDanger, command, onClose }} run={submit}>
       {action === 'cancel' && (
         <>
-          <p>{name} ends, and its finished steps are undone.</p>
+          <p>{name} ends when its finished steps are undone. A step in progress is awaited first.</p>
           {field('note', 'Reason (optional)')}
         </>
       )}

@@ -1,8 +1,14 @@
 /** Steps, waits and undos of a run on one time axis. */
 import type { JSX } from 'preact';
 
-import { childrenText } from '../../src/kit/browser-tools.ts';
-import type { ChildrenDescription, RunDescription, RunError, StepDescription } from '../../src/kit/browser-tools.ts';
+import { childrenText, settlementsOf } from '../../src/kit/browser-tools.ts';
+import type {
+  ChildrenDescription,
+  RunDescription,
+  RunError,
+  RunRepair,
+  StepDescription,
+} from '../../src/kit/browser-tools.ts';
 import { address } from '../tab/address-bar.ts';
 import { clusterNow } from '../tab/live.ts';
 import { Name, Time } from '../parts/basics.tsx';
@@ -42,7 +48,7 @@ export function Steps({ service, run, here }: StepsProps): JSX.Element {
       <Axis timeline={timeline} now={now} />
       <ol class={`timeline ${timeline.axis === null ? 'untimed' : ''}`}>
         {timeline.rows.map((row) => (
-          <Line key={row.name ?? ''} service={service} row={row} />
+          <Line key={row.name ?? ''} service={service} row={row} repairs={run.repairs} />
         ))}
       </ol>
       {run.omittedSteps > 0 && <p class="soft">The record had no room for {counted(run.omittedSteps, 'more step')}.</p>}
@@ -65,7 +71,13 @@ function Axis({ timeline: { axis }, now }: { readonly timeline: Timeline; readon
   );
 }
 
-function Line({ service, row }: { readonly service: string; readonly row: Row }): JSX.Element {
+interface LineProps {
+  readonly service: string;
+  readonly row: Row;
+  readonly repairs: readonly RunRepair[];
+}
+
+function Line({ service, row, repairs }: LineProps): JSX.Element {
   const { text, bars, tookMs, isOpen, step } = row;
   return (
     <li>
@@ -82,7 +94,7 @@ function Line({ service, row }: { readonly service: string; readonly row: Row })
         ))}
       </span>
       <span class="num soft">{tookMs !== null && elapsed(tookMs)}</span>
-      {step !== null && <Outcome step={step} />}
+      {step !== null && <Outcome step={step} repairs={repairs} />}
       {step?.children !== undefined && <ChildLinks service={service} runs={step.children} />}
     </li>
   );
@@ -102,9 +114,10 @@ function ChildLinks({ service, runs }: { readonly service: string; readonly runs
   );
 }
 
-function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
+function Outcome({ step, repairs }: { readonly step: StepDescription } & Pick<LineProps, 'repairs'>): JSX.Element {
   const { state, attempts, error, due, undo } = step;
   const result = resultText(step);
+  const { ofStep, ofUndo } = settlementsOf(repairs, step);
   return (
     <>
       <small>
@@ -117,7 +130,9 @@ function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
         )}
       </small>
       <Failure error={error} />
-      {undo !== null && (
+      <Settled text={`Settled by hand${ofStep?.withoutEffect ? ', without effect' : ''}`} repair={ofStep} />
+      <Settled text="Undo settled by hand" repair={ofUndo} />
+      {undo !== null && ofUndo === undefined && (
         <small>
           <span class="chip warn">
             {undo.state === 'finished' ? 'Undone' : undo.isRepeatingStep === true ? 'Repeated before its undo' : 'Undo'}
@@ -127,6 +142,22 @@ function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
       )}
       <Failure error={undo?.error ?? null} />
     </>
+  );
+}
+
+function Settled({
+  text,
+  repair,
+}: {
+  readonly text: string;
+  readonly repair: RunRepair | undefined;
+}): JSX.Element | null {
+  if (repair === undefined) return null;
+  return (
+    <small>
+      <span class="chip warn">{text}</span>
+      <Name text={repair.note ?? ''} />
+    </small>
   );
 }
 

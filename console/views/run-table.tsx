@@ -9,6 +9,7 @@ import { staleList } from '../tab/kit-client.ts';
 import { clusterNow } from '../tab/live.ts';
 import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
+import { RunLinks, useRunsWithId } from '../parts/run-links.tsx';
 import { NoInstance, RunState, STATES, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts } from '../state/address.ts';
@@ -42,6 +43,8 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
   const { data, error } = loaded;
   const ownerOf = useOwners(service, hasEnded ? 0 : loaded.at);
   const total = data === null ? 0 : state === undefined ? totalOf(data.counts) : (data.counts[state] ?? 0);
+  const isMissed = data !== null && total === 0 && (filter.id ?? filter.flow) !== undefined;
+  const matches = useRunsWithId(isMissed ? (filter.id ?? null) : null, 0);
   return (
     <section class="card span-12">
       <div class="filters">
@@ -74,6 +77,10 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
           </header>
           <Age {...loaded} />
           {!hasEnded && total > 0 && <NoInstance service={service} at={loaded.at} />}
+          {isMissed && (
+            <p>{matches.length > 0 ? 'Runs with this id:' : 'The other tabs may have runs that match this filter.'}</p>
+          )}
+          <RunLinks runs={matches} />
           {data.runs.length > 0 && (
             <HeldTable<RunInfo>
               label="Runs"

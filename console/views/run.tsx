@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { cellOfKey, readRun, shardOf } from '../../src/kit/browser-tools.ts';
+import { awaitedBeforeEnd, cellOfKey, readRun, shardOf } from '../../src/kit/browser-tools.ts';
 import type { RunDescription } from '../../src/kit/browser-tools.ts';
 import { readerOf, staleList } from '../tab/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
@@ -10,6 +10,7 @@ import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';
 import { ErrorText } from '../parts/error-text.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
+import { RunLinks, useRunsWithId } from '../parts/run-links.tsx';
 import { NoInstance, RunState, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts } from '../state/address.ts';
@@ -106,8 +107,13 @@ async function read(name: FoundRun, signal: AbortSignal): Promise<{ readonly run
 
 function Details({ service, run }: { readonly service: string; readonly run: RunDescription }): JSX.Element {
   const { flow, id, reason, error, input, result, repairs } = run;
+  // The cause of a failure is often in a service that a step has called with the same id.
+  const others = useRunsWithId((error ?? reason) === null ? null : id, run.endedAt ?? 0).filter(
+    (each) => each.service !== service || each.flow !== flow,
+  );
   return (
     <Facts isWide>
+      <Text name="Waits for" text={awaitedBeforeEnd(run)} />
       <Text name="Reason" text={reason === error?.message ? null : reason} />
       {run.state === 'held' && (
         <Fact name="Ways on">
@@ -123,6 +129,11 @@ function Details({ service, run }: { readonly service: string; readonly run: Run
       {error !== null && (
         <Fact name="Error">
           <ErrorText error={error} />
+        </Fact>
+      )}
+      {others.length > 0 && (
+        <Fact name="Runs with this id">
+          <RunLinks runs={others} />
         </Fact>
       )}
       <Text name="Requested, not done yet" text={run.requestedRepairs?.join(', ') ?? null} />

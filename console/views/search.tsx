@@ -24,6 +24,8 @@ interface Found {
 interface Results {
   readonly text: string;
   readonly found: readonly Found[];
+  /** A request has failed, so there may be further results. */
+  readonly isIncomplete?: boolean;
 }
 
 const NO_RESULTS: Results = { text: '', found: [] };
@@ -57,9 +59,9 @@ export function Search(): JSX.Element {
       if (text === '') return;
       void search(text, ending.signal).then((answer) => {
         if (ending.signal.aborted) return;
-        setResults({ text, found: answer });
+        setResults(answer);
         setAt(0);
-        if (isEntered.current) choose(answer[0]);
+        if (isEntered.current) choose(answer.found[0]);
       });
     }, TYPING_MS);
     return () => {
@@ -127,9 +129,9 @@ export function Search(): JSX.Element {
             <Name text={result.name} mono={result.icon === 'keys' || result.icon === 'locks'} />
           </li>
         ))}
-        {found.length === 0 && (
+        {(found.length === 0 || results.isIncomplete) && (
           <li role="option" aria-disabled="true" aria-selected={false}>
-            Not found
+            {results.isIncomplete ? 'The cluster does not respond' : 'Not found'}
           </li>
         )}
       </ul>
@@ -137,18 +139,29 @@ export function Search(): JSX.Element {
   );
 }
 
-async function search(text: string, signal: AbortSignal): Promise<readonly Found[]> {
+async function search(text: string, signal: AbortSignal): Promise<Results> {
   const prefix = encodeURIComponent(text);
+  let isIncomplete = false;
+  /** Null if a request fails: the other kinds of results are shown all the same. */
+  const orNull = <T,>(response: Promise<T>): Promise<T | null> =>
+    response.catch((error: unknown) => {
+      if (!signal.aborted && !KvorumError.is(error)) throw error;
+      // A refusal, for example for a missing permission, is a response.
+      isIncomplete ||= KvorumError.is(error) && error.retryable;
+      return null;
+    });
+  const read = async <T,>(path: string): Promise<T | undefined> =>
+    (await orNull(connection.call<T>({ method: 'GET', path }, { signal })))?.data;
   const [runs, keys, locks] = await Promise.all([
     // No request for a caller that may not read the keys of the kit.
-    flowProblems.value?.length === 0 ? null : orNull(findRuns(staleList(signal), text), signal),
-    read<KeyList>(`/v1/kv?prefix=${prefix}&keysOnly=true&limit=${MOST}&consistency=stale`, signal),
-    read<LockList>(`/v1/locks?prefix=${prefix}&summary=true&limit=${MOST}&consistency=stale`, signal),
+    flowProblems.value?.length === 0 ? null : orNull(findRuns(staleList(signal), text)),
+    read<KeyList>(`/v1/kv?prefix=${prefix}&keysOnly=true&limit=${MOST}&consistency=stale`),
+    read<LockList>(`/v1/locks?prefix=${prefix}&summary=true&limit=${MOST}&consistency=stale`),
   ]);
   const part = text.toLowerCase();
   const matches = <T extends { readonly name: string }>(list: readonly T[] | undefined): readonly T[] =>
     (list ?? []).filter(({ name }) => name.toLowerCase().includes(part)).slice(0, MOST);
-  return [
+  const found = [
     ...(runs ?? []).slice(0, MOST).map(({ service, flow, id }) => ({
       icon: 'flows' as const,
       name: `${flow} ${id} (${service})`,
@@ -171,18 +184,5 @@ async function search(text: string, signal: AbortSignal): Promise<readonly Found
         : { icon: 'locks' as const, name, href: addressOf('locks', name) },
     ),
   ];
-}
-
-async function read<T>(path: string, signal: AbortSignal): Promise<T | null> {
-  return (await orNull(connection.call<T>({ method: 'GET', path }, { signal }), signal))?.data ?? null;
-}
-
-/** Null if the cluster gives no answer: the other kinds of results are shown all the same. */
-async function orNull<T>(answer: Promise<T>, signal: AbortSignal): Promise<T | null> {
-  try {
-    return await answer;
-  } catch (error) {
-    if (!signal.aborted && !KvorumError.is(error)) throw error;
-    return null;
-  }
+  return { text, found, isIncomplete };
 }

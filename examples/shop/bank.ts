@@ -24,6 +24,8 @@ export class Bank {
   readonly bookings: Booking[] = [];
   /** Orders whose charges are never declined. */
   readonly guaranteed = new Set<string>();
+  /** Orders whose charges are always declined. */
+  readonly declined = new Set<string>();
   /** Orders whose refunds are refused. */
   readonly closedAccounts = new Set<string>();
   #mayAnswer: Promise<void> = Promise.resolve();
@@ -72,7 +74,8 @@ export class Bank {
   }
 
   #book(url: string, { order, amount }: Booking): { readonly status: number; readonly body: object } {
-    const isDeclined = url === '/charges' && this.#random() < DECLINED && !this.guaranteed.has(order);
+    const isDeclined =
+      url === '/charges' && ((this.#random() < DECLINED && !this.guaranteed.has(order)) || this.declined.has(order));
     if (isDeclined) return { status: 402, body: { message: 'card declined' } };
     if (url === '/refunds' && this.closedAccounts.has(order)) {
       return { status: 402, body: { message: 'the account is closed' } };

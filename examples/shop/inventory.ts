@@ -15,11 +15,14 @@ app.post('/reservations', async ({ body, headers }, reply) => {
   const order = Order.parse(body);
   const isReserved = await inventory.tx(
     async (tx) => {
-      await tx.query(`insert into reservations ("order", item, quantity, state) values ($1, $2, $3, 'reserved')`, [
-        order.id,
-        order.item,
-        order.quantity,
-      ]);
+      // A restarted checkout has a new idempotency key, and finds the reservation of its first run.
+      const added = await tx.query(
+        `insert into reservations ("order", item, quantity, state) values ($1, $2, $3, 'reserved')
+         on conflict ("order") do update set item = excluded.item, quantity = excluded.quantity, state = 'reserved'
+           where reservations.state = 'cancelled'`,
+        [order.id, order.item, order.quantity],
+      );
+      if (added.rowCount === 0) return true;
       // Last, because other buyers of the item wait for its row until the commit.
       const { rowCount } = await tx.query(
         'update stock set available = available - $2 where item = $1 and available >= $2', //

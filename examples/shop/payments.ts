@@ -54,11 +54,15 @@ const refund = payments.flow('refund', async (flow, { order }: z.infer<typeof Re
 // `execute` refuses another amount for the same order, and instance.ts responds with 422.
 app.post('/charges', async ({ body }, reply) => {
   const request = Charge.parse(body);
+  // A restarted checkout would get the result of its first charge, although that money has gone back.
+  if ((await payments.run(refund, request.order)) !== null) {
+    return reply.code(402).send({ message: `order ${request.order} was refunded: place a new order` });
+  }
   try {
     return await payments.execute(charge, request.order, request);
   } catch (error) {
     if (!(error instanceof NonRetryableError)) throw error;
-    return reply.code(402).send({ message: error.message });
+    return reply.code(402).send(bodyOfBank(error));
   }
 });
 
@@ -68,10 +72,14 @@ app.post('/refunds', async ({ body }, reply) => {
     return await payments.execute(refund, request.order, request);
   } catch (error) {
     if (!(error instanceof NonRetryableError)) throw error;
-    const bankAnswer = KvorumError.is(error.cause, 'ERR_HTTP_RESPONSE') ? error.cause.details['body'] : null;
     // Status 500 would open the breaker of the caller, for the charges of other orders too.
-    return reply.code(422).send(bankAnswer ?? { message: error.message });
+    return reply.code(422).send(bodyOfBank(error));
   }
 });
+
+/** Returns the body with which the bank has refused, such as `{ message: 'card declined' }`. */
+function bodyOfBank({ cause, message }: NonRetryableError): unknown {
+  return (KvorumError.is(cause, 'ERR_HTTP_RESPONSE') ? cause.details['body'] : null) ?? { message };
+}
 
 await run(payments);

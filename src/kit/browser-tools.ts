@@ -5,6 +5,7 @@
  */
 export { cellOfKey } from './cells/cell-place.ts';
 export { childrenText } from './flow/record/children-text.ts';
+export { awaitedBeforeEnd, settlementsOf } from './flow/record/undo-progress.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
 export type {

@@ -13,7 +13,7 @@ import type { KvStore } from '../kv/store.ts';
 import type { CommandRefusal, RecordView } from '../kv/types.ts';
 import { CounterTable } from '../lock/counter-table.ts';
 import { LockTable } from '../lock/lock-table.ts';
-import type { At, Holder } from '../lock/types.ts';
+import type { At, Holder, LockKind } from '../lock/types.ts';
 import { ShardTable } from '../shard/shard-table.ts';
 import { isGivenNumber, reusableIdOf } from './first-number.ts';
 import { COUNTERS_FULL, MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
@@ -414,15 +414,21 @@ export class Coordinator {
     const record = this.locks.get(name);
     const count = record === undefined ? 0 : this.locks.break(name, record.kind, at);
     // The former holder learns of it when it renews the lock. A lease that it has passed stays.
-    if (count > 0) for (const { lease } of record?.holders ?? []) this.#endOfLock(lease, at);
+    if (count > 0) for (const holder of record!.holders) this.#broken(name, record!.kind, holder, at);
     return this.#count(count);
   }
 
   breakHolder({ name, token }: OperationOf<'lockBreakHolder'>, at: At): CommandResult {
     const held = this.locks.holder(name, { token });
+    const kind = this.locks.get(name)?.kind;
     const count = this.locks.breakHolder(name, { token }, at);
-    if (held !== undefined) this.#endOfLock(held.lease, at);
+    if (held !== undefined) this.#broken(name, kind!, held, at);
     return this.#count(count);
+  }
+
+  #broken(name: string, kind: LockKind, holder: Holder, at: At): void {
+    this.#effects.push({ type: 'lockBroken', name, kind, holder });
+    this.#endOfLock(holder.lease, at);
   }
 
   endLockDelay({ names }: OperationOf<'lockDelayEnd'>, at: At): CommandResult {

@@ -2,7 +2,7 @@
  * Vocabulary of the replicated state machine: command envelope, operations, results and effects.
  */
 import type { Lease } from '../kv/leases.ts';
-import type { LockEffect } from '../lock/types.ts';
+import type { Holder, LockEffect, LockKind } from '../lock/types.ts';
 import type { Configuration, EntryKind, GroupId } from '../raft/types.ts';
 import type { ShardEffect } from '../shard/types.ts';
 import type { Operation } from './operations.ts';
@@ -48,6 +48,8 @@ export type Effect =
   | { readonly type: 'leaseAlive'; readonly lease: Lease }
   | { readonly type: 'leaseEnded'; readonly id: string }
   | { readonly type: 'lock'; readonly effect: LockEffect }
+  /** An operator has taken a lock from a holder. */
+  | { readonly type: 'lockBroken'; readonly name: string; readonly kind: LockKind; readonly holder: Holder }
   | { readonly type: 'shards'; readonly effect: ShardEffect }
   /** Service instances changed at this revision. */
   | { readonly type: 'registry'; readonly revision: number };

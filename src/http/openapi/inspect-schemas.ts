@@ -155,7 +155,7 @@ const ClusterEvent = Type.Object({
           'stopped, unreachable (by: the node that declared it ' +
           'dead), reachable. Of a service, each with service and instance: registered and updated (version, ' +
           'status), status (status, note, before), deregistered. Of an exclusive lock: granted (type: lock or ' +
-          'election; token, lease, owner)',
+          'election; token, lease, owner). Of any lock: broken (the same fields, of the former holder)',
       }),
     },
     { additionalProperties: true, description: 'Further fields depend on the change, and stand in parentheses below' },

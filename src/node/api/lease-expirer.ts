@@ -85,6 +85,7 @@ export class LeaseExpirer {
         if (effect.effect.type === 'delayed') this.#lockDelays.set(effect.effect.name, effect.effect.until);
         else if (effect.effect.type === 'changed') this.#forgetIfEnded(effect.effect.name);
         return;
+      case 'lockBroken':
       case 'shards':
       case 'registry':
     }

@@ -141,7 +141,11 @@ export class EventRecorder {
     for (const effect of effects) {
       if (effect.type === 'registry') this.#registryChanged(machine, effect.revision);
       else if (effect.type === 'shards') this.#options.shardHistory.add(effect.effect, machine.time);
-      else if (effect.type === 'lock' && effect.effect.type === 'changed') {
+      else if (effect.type === 'lockBroken') {
+        const { name, kind, holder } = effect;
+        const detail = (): ReturnType<typeof grantOf> => ({ ...grantOf(holder, kind), change: 'broken' });
+        this.#options.log.add('lock', `broken-${holder.token}`, machine.time, name, detail);
+      } else if (effect.type === 'lock' && effect.effect.type === 'changed') {
         const { name } = effect.effect;
         locks ??= new Set();
         if (!locks.has(name)) this.#lockChanged(machine, name);

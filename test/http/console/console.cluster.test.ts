@@ -9,7 +9,7 @@ import { serve } from '../../support/http/wire.ts';
 const MAX_BYTES = 59_600;
 
 /** Limit for the script of the flows, which the page loads after its start. */
-const MAX_FLOWS_BYTES = 16_500;
+const MAX_FLOWS_BYTES = 17_150;
 
 const HTML = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
 

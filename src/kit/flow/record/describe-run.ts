@@ -4,6 +4,7 @@ import { isUnresolved, type JournalEntry } from '../journal-entry.ts';
 import type { FinishedRun, RecordedStep, RunRecord } from '../records.ts';
 import { haltOf } from '../stop/stored-stop.ts';
 import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
+import { undoneStepsOf } from './undo-progress.ts';
 
 export interface RunName {
   readonly flow: string;
@@ -51,7 +52,7 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     endedAt: null,
     steps,
     omittedSteps: 0,
-    undoneSteps: undoneOf(steps),
+    undoneSteps: undoneStepsOf(steps, repairs),
     unusedSteps: [],
     version: null,
     trace,
@@ -80,7 +81,7 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     endedAt: at,
     steps,
     omittedSteps: omitted,
-    undoneSteps: undoneOf(steps),
+    undoneSteps: undoneStepsOf(steps, repairs),
     ...(lastingSteps.length > 0 && { lastingSteps }),
     unusedSteps: unused,
     ...(record.unread !== undefined && { unreadMessages: record.unread }),
@@ -244,11 +245,6 @@ function describeRecordedStep(
 function attemptsOf(type: JournalEntry['type'], state: StepDescription['state'], failures = 0): number {
   if (type !== 'step' && type !== 'tx') return 0;
   return state === 'finished' ? failures + 1 : state === 'failed' ? Math.max(1, failures) : failures;
-}
-
-/** In the order of the undos. */
-function undoneOf(steps: readonly StepDescription[]): readonly string[] {
-  return steps.flatMap(({ name, undo }) => (undo?.state === 'finished' ? name : [])).toReversed();
 }
 
 /** Describes the attempt that has been under way for more than a minute, the oldest one. */

@@ -8,7 +8,8 @@ const NAMING_FIELDS: ReadonlySet<string> = new Set(['type', 'code', 'status', 's
 
 /** Returns the JSON text of the fields to show, empty for none, and the number of the others. */
 export function foldFields({ fields = {} }: RunError): { readonly shown: string; readonly folded: number } {
-  const all = Object.entries(fields);
+  // The outcome of each response is `unknown`, even of one that is a clear refusal.
+  const all = Object.entries(fields).filter(([name]) => name !== 'outcome' || fields['code'] !== 'ERR_HTTP_RESPONSE');
   const isShort = (value: unknown): boolean => JSON.stringify(value).length <= MAX_SHOWN;
   const shown = isShort(fields) ? all : all.filter(([name, value]) => NAMING_FIELDS.has(name) && isShort(value));
   return {

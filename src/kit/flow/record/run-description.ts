@@ -54,7 +54,7 @@ export interface RunDescription<Output = unknown> {
   readonly steps: readonly StepDescription[];
   /** Number of further steps, for which the record of a finished run had no room. */
   readonly omittedSteps: number;
-  /** Names of the steps that were undone. */
+  /** Names of the steps that were undone. An undo that was settled by hand is only in `repairs`. */
   readonly undoneSteps: readonly string[];
   /**
    * Present if a failed or cancelled run has effects that a restart would repeat: the finished
@@ -162,6 +162,8 @@ export interface RunRepair {
   readonly claimedAuthor?: string;
   readonly at: number;
   readonly step?: string;
+  /** Whether `settle` concerns the undo of its step. Absent in the repairs of 0.10.0. */
+  readonly isUndo?: boolean;
   /** `settle` has declared that the step had no effect. */
   readonly withoutEffect?: true;
   /** The note of `settle`, or the reason of `cancel`. */

@@ -8,6 +8,7 @@ import type { CallingRun, FinishedRun, ParentLink, RunWrite } from '../records.t
 import { describeFinishedRun, type RunName } from './describe-run.ts';
 import { executeForRows, type RowStatement } from './row-statements.ts';
 import type { RunDescription, RunState, StepDescription } from './run-description.ts';
+import { undoneStepsOf } from './undo-progress.ts';
 
 export interface RunRow extends RunName {
   /** Revision at which the run was started. An id that runs again gets another row. */
@@ -232,7 +233,9 @@ function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
     startedAt: row.started_at === null ? null : Number(row.started_at),
     ...details,
   };
-  return { revision: Number(row.revision), description, record };
+  // A row of 0.10.0 also counts the undos that were settled by hand.
+  const undoneSteps = undoneStepsOf(steps, description.repairs);
+  return { revision: Number(row.revision), description: { ...description, undoneSteps }, record };
 }
 
 /**

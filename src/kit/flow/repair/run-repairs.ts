@@ -434,7 +434,7 @@ export class RunRepairs {
     const now = this.#run.now();
     if (entry.undo !== undefined)
       journal.set(name, { ...entry, undo: 'done', isSettled: true, undoAt: entry.undoAt ?? now, undoEnd: now });
-    this.#apply(request);
+    this.#apply(request, true);
   }
 
   /**
@@ -462,7 +462,7 @@ export class RunRepairs {
   }
 
   /** Called when the journal has the effect of the request. */
-  #apply(request: ReceivedRequest): void {
+  #apply(request: ReceivedRequest, isUndo = false): void {
     const { journal } = this.#run;
     const { action, author, principal, step, note, withoutEffect } = request;
     const repair: RunRepair = {
@@ -472,6 +472,7 @@ export class RunRepairs {
       ...(step !== undefined && { step }),
       ...(note !== undefined && { note }),
       ...(withoutEffect && { withoutEffect }),
+      ...(action === 'settle' && { isUndo }),
     };
     journal.setRepairs([...withRoom(journal.record.repairs ?? []), repair]);
     this.#acknowledge(request);

@@ -42,7 +42,7 @@ test('a refund that the bank refuses is settled, and the other undos follow', as
   await expect(world.repair({ ...SETTLE, result: 1 })).rejects.toThrow('only undos can be settled');
   await expect(world.repair({ ...SETTLE, step: 'pay' })).rejects.toThrow('it has no step pay. It has: reserve, charge');
   expect(await world.repair(SETTLE)).toEqual({ isApplied: true, isUndo: true });
-  expect(await world.reaches('failed')).toMatchObject({ undoneSteps: ['charge', 'reserve'] });
+  expect(await world.reaches('failed')).toMatchObject({ undoneSteps: ['reserve'] });
   expect(world.bookings).toEqual(['reserve', 'charge', 'undo reserve']);
 });
 
