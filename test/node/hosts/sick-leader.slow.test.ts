@@ -144,6 +144,17 @@ describe('a sick leader', () => {
     expect(cluster.leader?.name).not.toBe(sick);
   });
 
+  test('that is new hands over within 10 s if all its round trips are slow, despite some jitter', async () => {
+    let sick: string | undefined = undefined;
+    const random = new Random(1);
+    const delayMs = (from: string): number =>
+      (from === sick ? 61 : 1) + (random.chance(0.003) ? 150 * random.float() : 0);
+    const { cluster, write } = await hostCluster({ delayMs });
+    sick = cluster.leader!.name;
+    await write(() => cluster.node(sick), 10_000, 250);
+    expect(cluster.leader?.name).not.toBe(sick);
+  });
+
   test('stays with the option keepLead, and is still named', async () => {
     const { cluster, infect, write } = await hostCluster({ keepLead: true });
     const sick = cluster.leader!;
@@ -345,6 +356,16 @@ describe('no false alarm', () => {
     },
     MINUTES * 20_000,
   );
+
+  // With these seeds, the first survey finds the links of a candidate without a late frame.
+  test.each([270_108, 270_121])('if a new leader does not know the jitter of its links yet (seed %i)', async (seed) => {
+    const random = new Random(seed);
+    const jitter = (): number => 1 + (random.chance(0.02) ? 150 * random.float() : 0);
+    const { cluster, term, warnings, write } = await hostCluster({ delayMs: jitter, writeMs: jitter });
+    const [leader, before] = [cluster.leader!, term()];
+    await write(() => leader, 25_000, 500);
+    expect([term(), warnings]).toEqual([before, []]);
+  });
 
   test('if jittery links of the leader have some bad seconds in a row, until that lasts a minute', async () => {
     let extraMs = 0;

@@ -35,6 +35,8 @@ interface Link {
   readonly times: WorstTimes;
   /** Shortest round trip in the life of this process: the distance. */
   shortestMs: number;
+  /** Shortest round trips of the last second, and of this one. */
+  recentShortestMs: readonly [number, number];
   /** Positive: seconds in a row with an answer. Negative: seconds in a row without one. */
   streak: number;
   /** Seconds in a row in which the voter was asked, whether it has answered or not. */
@@ -127,6 +129,7 @@ export class HostMeter {
     const ms = this.#env.now() - sentMs;
     link.times.record(ms);
     link.shortestMs = Math.min(link.shortestMs, ms);
+    link.recentShortestMs = [link.recentShortestMs[0], Math.min(link.recentShortestMs[1], ms)];
   }
 
   /** Returns the shortest round trip to a voter; Infinity before the first one. */
@@ -173,6 +176,7 @@ export class HostMeter {
         this.#links.set(id, {
           times: new WorstTimes(),
           shortestMs: Infinity,
+          recentShortestMs: [Infinity, Infinity],
           streak: 0,
           askedSeconds: 0,
           isAsked: false,
@@ -209,6 +213,17 @@ export class HostMeter {
     return jitters.toSorted((a, b) => a - b)[jitters.length >> 1] ?? 0;
   }
 
+  /** False for a new leader, and usually for a follower, which measures only in a survey. */
+  get hasLinkHistory(): boolean {
+    return this.#links.values().every(({ times }) => !times.isShort);
+  }
+
+  /** Time in which a quorum has answered at best in the last second. Jitter does not raise it. */
+  get steadyQuorumMs(): number {
+    const times = Array.from(this.#links.values(), ({ recentShortestMs }) => Math.min(...recentShortestMs));
+    return times.toSorted((a, b) => a - b)[(times.length - 1) >> 1] ?? Infinity;
+  }
+
   report(): HostReport {
     const links = new Map<NodeId, Spread | null>();
     for (const [id, { times, streak, askedSeconds }] of this.#links) {
@@ -230,6 +245,7 @@ export class HostMeter {
 function endLinkSecond(link: Link): number {
   const { isAsked, streak, times } = link;
   link.isAsked = false;
+  link.recentShortestMs = [link.recentShortestMs[1], Infinity];
   link.askedSeconds = isAsked ? link.askedSeconds + 1 : 0;
   if (times.endSecond()) {
     link.streak = Math.max(streak, 0) + 1;

@@ -51,9 +51,14 @@ export class WorstTimes {
     this.#seconds.shift();
   }
 
+  /** The history is too short to show the usual jitter. */
+  get isShort(): boolean {
+    return this.#seconds.length < KEPT_SECONDS / 2;
+  }
+
   get spread(): Spread {
     const { length } = this.#seconds;
-    const spared = length >= KEPT_SECONDS / 2 ? 2 : Math.min(1, length - 1);
+    const spared = this.isShort ? Math.min(1, length - 1) : 2;
     const low = this.#low;
     return { low, high: Math.max(low, ascending(this.#seconds).at(-1 - spared) ?? 0) };
   }
