@@ -98,9 +98,11 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
     const { loop } = marker;
     const cell = { client: await clientOf(loop.id), keys };
     if (!(await mayStart(cell, loop, run.id))) continue;
-    // The whole queue is too much to read for each look-up.
-    const queued =
-      isStored || markers.length > 1 ? await readQueued(cell, loop, run.id) : await findInput(cell, marker, run.id);
+    // Only the whole queue tells which of two inputs has come first.
+    let queued: Pick<NextRun, 'input'> | null = { input: marker.input };
+    if (!markers.every((other) => hasSameInput(marker, other))) queued = await readQueued(cell, loop, run.id);
+    // A cancel stores the input, so it relies on the message to the loop, and not on the marker.
+    else if (isStored || marker.hasLargeInput === true) queued = await findMessage(cell, marker, run.id);
     if (queued === null) continue;
     return {
       // If the id is a repetition, these two fields make the run end as kit_runs has recorded it.
@@ -116,13 +118,18 @@ async function queuedRecord(clientOf: ClientOf, run: ServiceRun, isStored: boole
   return null;
 }
 
+function hasSameInput(one: StoredMarker, other: StoredMarker): boolean {
+  if (one === other) return true;
+  return (
+    (one.hasLargeInput ?? other.hasLargeInput) !== true && JSON.stringify(one.input) === JSON.stringify(other.input)
+  );
+}
+
 /**
- * Finds the input of a run that has one marker. The ids of the messages only say where to look
- * first, so a wrong guess costs a read of the whole queue, and changes no result.
+ * Finds the message to the loop that belongs to a marker. The ids of the messages only say where to
+ * look first, so a wrong guess costs a read of the whole queue.
  */
-async function findInput(cell: ServiceCell, marker: StoredMarker, id: string): Promise<Pick<NextRun, 'input'> | null> {
-  const { loop, input, key, hasLargeInput } = marker;
-  if (hasLargeInput !== true) return { input };
+async function findMessage(cell: ServiceCell, { loop, key }: StoredMarker, id: string): Promise<NextRun | null> {
   const { client, keys } = cell;
   const prefix = `${keys.run(loop.flow, loop.id)}m/`;
   // If a service has added the run, the id of the message follows from that of the run.

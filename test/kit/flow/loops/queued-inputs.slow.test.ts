@@ -1,10 +1,11 @@
 /** Tests where a queue of `oneAtATime` stores large inputs, and how a look-up finds them. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { readQueuedRun } from '../../../../src/kit/flow/loops/queued-runs.ts';
+import { readQueuedRun, repairAcceptedRun } from '../../../../src/kit/flow/loops/queued-runs.ts';
 import { oneAtATime, service } from '../../../../src/kit/index.ts';
 import type { Flow, Service } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
+import { kitEnvironment } from '../../sim.ts';
 
 const importFile: Flow<string, void> = { name: 'import' };
 const imports = oneAtATime('imports', importFile);
@@ -62,8 +63,8 @@ test.for(WAYS)('a run that %s has queued stores its input once, and keeps it ove
   expect([begun, app.errors]).toEqual([['1', '2', '3'].map(inputOf), []]);
 });
 
-test.for(WAYS)('a look-up finds the input that %s has queued without reading the whole queue', async (via) => {
-  const { cluster, add } = await openShop(via);
+test.for(WAYS)('neither a look-up nor a cancel reads the whole queue that %s has filled', async (via) => {
+  const { cluster, app, add } = await openShop(via);
   const ids = Array.from({ length: 300 }, (_, at) => String(at));
   // A transaction of keys with 60 runs has no room for most of its markers.
   for (let at = 0; at < ids.length; at += 60) await add(...ids.slice(at, at + 60));
@@ -82,6 +83,13 @@ test.for(WAYS)('a look-up finds the input that %s has queued without reading the
     const run = await cluster.run(readQueuedRun(() => client, { service: 'shop', flow: importFile.name, id }));
     expect(run).toMatchObject({ state: 'waiting', input: inputOf(id) });
     expect(searched).toBeLessThanOrEqual(via === 'a transaction' ? 60 : 1);
+
+    searched = 0;
+    const settings = { author: 'ann', environment: kitEnvironment(cluster) };
+    const queued = { service: 'shop', flow: importFile.name, id };
+    await cluster.run(repairAcceptedRun(() => client, queued, { action: 'cancel' }, settings));
+    expect(searched).toBeLessThanOrEqual(via === 'a transaction' ? 60 : 1);
+    expect(await app.run((shop) => shop.run(importFile, id))).toMatchObject({ state: 'cancelled', input: inputOf(id) });
   }
 });
 
