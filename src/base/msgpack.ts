@@ -91,14 +91,17 @@ export function listHead(length: number): Uint8Array {
   return Uint8Array.of(0xdd, length >>> 24, length >>> 16, length >>> 8, length);
 }
 
+export class TooManyItems extends RangeError {}
+
 /**
  * Decodes the single value that begins at `start` and ends with `bytes`. Byte strings in the result
  * are views of `bytes`.
  *
- * @throws RangeError for anything else.
+ * @throws RangeError for anything else, and TooManyItems if the lists and maps together have more
+ * than `maxItems` items.
  */
-export function unpack(bytes: Uint8Array, start = 0): unknown {
-  const reader = new Reader(bytes, start);
+export function unpack(bytes: Uint8Array, start = 0, maxItems = bytes.length): unknown {
+  const reader = new Reader(bytes, start, maxItems);
   const value = reader.value(0);
   if (reader.at !== bytes.length) throw new RangeError('MessagePack: extra bytes after the value');
   return value;
@@ -165,8 +168,10 @@ const NUMBER = new DataView(new ArrayBuffer(8));
 class Reader {
   at: number;
   readonly #bytes: Uint8Array;
+  #itemsLeft: number;
 
-  constructor(bytes: Uint8Array, start: number) {
+  constructor(bytes: Uint8Array, start: number, maxItems: number) {
+    this.#itemsLeft = maxItems;
     this.#bytes = bytes;
     this.at = start;
   }
@@ -251,8 +256,15 @@ class Reader {
     return NUMBER;
   }
 
+  /** Begins a list or map of `length` items. */
+  #enter(length: number, depth: number): void {
+    if (depth >= MAX_DEPTH) throw new RangeError(`MessagePack: more than ${MAX_DEPTH} levels`);
+    if (length > this.#bytes.length - this.at) throw new RangeError('MessagePack: the value is truncated');
+    if ((this.#itemsLeft -= length) < 0) throw new TooManyItems('MessagePack: too many items');
+  }
+
   #array(length: number, depth: number): unknown[] {
-    checkDepth(depth);
+    this.#enter(length, depth);
     // Not allocated in advance, since a few bytes can claim billions of items.
     const items: unknown[] = [];
     for (let i = 0; i < length; i++) items.push(this.value(depth + 1));
@@ -260,7 +272,7 @@ class Reader {
   }
 
   #map(length: number, depth: number): Record<string, unknown> {
-    checkDepth(depth);
+    this.#enter(length, depth);
     const map: Record<string, unknown> = {};
     for (let i = 0; i < length; i++) {
       const key = this.value(depth + 1);
@@ -287,8 +299,4 @@ class Reader {
     if (length <= REMEMBERED_STRING_BYTES) return remembered.decode(this.#bytes, from, this.at);
     return decoder.decode(this.#bytes.subarray(from, this.at));
   }
-}
-
-function checkDepth(depth: number): void {
-  if (depth >= MAX_DEPTH) throw new RangeError(`MessagePack: more than ${MAX_DEPTH} levels`);
 }

@@ -16,7 +16,7 @@ export const MAX_DEPTH = 100;
  * Limits the items of all lists in a request. An item of two bytes becomes an object of a hundred.
  * The largest nested transaction that etcd accepts has fewer.
  */
-export const MAX_REQUEST_ITEMS = 65_536;
+export const MAX_LIST_ITEMS = 65_536;
 
 /** Reader that counts the items of lists. */
 type Reader = protobuf.Reader & { itemsLeft: number };
@@ -56,11 +56,11 @@ export function encode<N extends MessageName>(name: N, message: MessageInit<N>, 
 
 /**
  * Decodes a message, and skips unknown fields. Throws an Error if the bytes are damaged.
- * `isRequest`: `MAX_REQUEST_ITEMS` applies.
+ * `isRequest`: `MAX_LIST_ITEMS` applies.
  */
 export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequest = false): Message<N> {
   const reader = protobuf.Reader.create(bytes) as Reader;
-  reader.itemsLeft = isRequest ? MAX_REQUEST_ITEMS : bytes.length;
+  reader.itemsLeft = isRequest ? MAX_LIST_ITEMS : bytes.length;
   return readMessage(reader, layoutOf(name), 0) as Message<N>;
 }
 

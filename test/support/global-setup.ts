@@ -1,10 +1,9 @@
 /** Prepares what all test files of a run share. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestProject } from 'vitest/node';
 
+import { bundleCommand } from './bundled-command.ts';
 import { NO_AWS } from './s3/aws-variables.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -19,18 +18,9 @@ export function setup({ config }: TestProject): (() => void) | undefined {
   execFileSync(process.execPath, [join(ROOT, 'scripts/build-console.ts')]);
   const isLong = config.mode === 'rest' || config.mode === 'nightly';
   // This runs once for each project.
-  return isLong && process.env['BUNDLED_KVORUM'] === undefined ? bundleCommand() : undefined;
-}
-
-/**
- * The long tests start hundreds of nodes. A node starts three times as fast from the bundle of the
- * package as from the sources. It is not in dist/, which a build empties.
- */
-function bundleCommand(): () => void {
-  const folder = mkdtempSync(join(tmpdir(), 'kvorum-command-'));
-  for (const name of ['node_modules', 'dist', 'docs', 'ops', 'package.json'])
-    symlinkSync(join(ROOT, name), join(folder, name));
-  execFileSync(process.execPath, [join(ROOT, 'scripts/bundle-command.ts'), join(folder, 'cmd')]);
-  process.env['BUNDLED_KVORUM'] = join(folder, 'cmd/kvorum.js');
-  return () => rmSync(folder, { recursive: true, force: true });
+  if (!isLong || process.env['BUNDLED_KVORUM'] !== undefined) return undefined;
+  // The long tests start hundreds of nodes, and a node starts three times as fast from a bundle.
+  const { entry, remove } = bundleCommand();
+  process.env['BUNDLED_KVORUM'] = entry;
+  return remove;
 }

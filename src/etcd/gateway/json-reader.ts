@@ -1,6 +1,8 @@
 /** Cuts the body of a gateway request into JSON objects. A stream sends them one after another. */
 import type { Buffer } from 'node:buffer';
 
+import { checkJsonItems } from '../../api/request-items.ts';
+import { KvorumError } from '../../errors.ts';
 import { READ_BYTES } from '../../api/api-gate.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { MessageName } from '../messages.ts';
@@ -55,12 +57,14 @@ export class JsonReader implements RequestReader {
     if ((end ?? received.length) > this.#maxBytes) throw etcdError('requestTooLarge');
     if (end === null && (!isLast || (this.#isStream && received.length === 0))) return null;
     this.#position = 0;
-    const text = received.take(end ?? received.length).toString();
+    const json = received.take(end ?? received.length);
     try {
+      checkJsonItems(json);
       // An empty body is an empty request.
-      return fromJson(this.#name, text.trim() || '{}');
+      return fromJson(this.#name, json.toString().trim() || '{}');
     } catch (error) {
       if (error instanceof EtcdError) throw error;
+      if (KvorumError.is(error, 'ERR_TOO_LARGE')) throw etcdError('requestTooLarge');
       const status = this.#isStream ? 'UNKNOWN' : 'INVALID_ARGUMENT';
       throw new MalformedRequest(status, `kvorum: the request is invalid: ${(error as Error).message}`);
     }

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 
-import { MAX_DEPTH, MAX_REQUEST_ITEMS } from '../codec.ts';
+import { MAX_DEPTH, MAX_LIST_ITEMS } from '../codec.ts';
 import { etcdError } from '../errors.ts';
 import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from '../layout.ts';
 import type { Message, MessageInit, MessageName } from '../messages.ts';
@@ -18,12 +18,6 @@ const RANGES = {
   enum: [-(2n ** 31n), 2n ** 31n - 1n],
 } as const;
 
-/**
- * Limits the values of a text with large integers. `JSON.parse` then calls a function for each
- * value, at 1 µs each, so the largest request would occupy the event loop for 2 s.
- */
-const MAX_REVIVED_VALUES = 2 * MAX_REQUEST_ITEMS;
-
 /** Returns the value that `JSON.stringify` turns into the JSON of a message. */
 export function toJson<N extends MessageName>(name: N, message: MessageInit<N>): object {
   return writeMessage(layoutOf(name), message);
@@ -35,16 +29,8 @@ export function toJson<N extends MessageName>(name: N, message: MessageInit<N>):
  */
 export function fromJson<N extends MessageName>(name: N, text: string): Message<N> {
   // Only a text with 16 digits in a row can have an integer that a number would round.
-  const json: unknown = /\d{16}/u.test(text) ? parseWithLargeIntegers(text) : JSON.parse(text);
-  return readMessage(layoutOf(name), json ?? {}, 0, { items: MAX_REQUEST_ITEMS }) as Message<N>;
-}
-
-function parseWithLargeIntegers(text: string): unknown {
-  const beforeValue = /[,[{]/gu;
-  for (let count = 1; beforeValue.test(text); count++) {
-    if (count > MAX_REVIVED_VALUES) throw etcdError('requestTooLarge');
-  }
-  return JSON.parse(text, keepLargeInteger);
+  const json: unknown = /\d{16}/u.test(text) ? JSON.parse(text, keepLargeInteger) : JSON.parse(text);
+  return readMessage(layoutOf(name), json ?? {}, 0, { items: MAX_LIST_ITEMS }) as Message<N>;
 }
 
 function keepLargeInteger(_key: string, value: unknown, context?: { readonly source?: string }): unknown {

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
+import { checkJsonItems } from '../../api/request-items.ts';
 import { budgetOf } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
@@ -632,6 +633,7 @@ function awaitsContinue({ headers, httpVersion }: IncomingMessage): boolean {
 }
 
 function jsonOf(bytes: Uint8Array): unknown {
+  checkJsonItems(bytes);
   try {
     return JSON.parse(utf8.decode(bytes));
   } catch (error) {

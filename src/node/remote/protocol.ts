@@ -16,6 +16,7 @@
  */
 import { DIRECT_CALLS } from '../../api/call-table.ts';
 import { KvorumError } from '../../errors.ts';
+import { MAX_REQUEST_ITEMS } from '../../api/request-items.ts';
 import { listHead, pack, unpack } from '../../base/msgpack.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 
@@ -124,7 +125,8 @@ export function decodeFrame(kind: typeof REQUESTS | typeof ANSWERS, frame: Uint8
   }
   let body: unknown;
   try {
-    body = unpack(frame, 2);
+    // A larger frame has one request, which has at most `MAX_REQUEST_ITEMS`.
+    body = unpack(frame, 2, kind === REQUESTS ? Math.max(FRAME_BYTES, MAX_REQUEST_ITEMS) : frame.length);
   } catch (cause) {
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'a frame of requests or answers that cannot be read', { cause });
   }

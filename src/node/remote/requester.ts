@@ -4,7 +4,8 @@
  */
 import { nextTick } from 'node:process';
 import { KvorumError, messageOf } from '../../errors.ts';
-import { pack, unpack } from '../../base/msgpack.ts';
+import { MAX_REQUEST_ITEMS, tooManyItems } from '../../api/request-items.ts';
+import { pack, TooManyItems, unpack } from '../../base/msgpack.ts';
 import { TransientMap } from '../../base/transient-map.ts';
 import { CallClasses, classOf, type CallClass } from './call-classes.ts';
 import { decodeError } from './entries.ts';
@@ -313,9 +314,11 @@ function encodeRequest(request: unknown[]): Uint8Array | KvorumError {
   let encoded: Uint8Array;
   try {
     const frame = pack([trimmed(request)]);
-    if (!request.every((field) => (Array.isArray(field) ? field.every(isScalar) : isScalar(field)))) unpack(frame);
+    const isFlat = request.every((field) => (Array.isArray(field) ? field.every(isScalar) : isScalar(field)));
+    if (!isFlat || frame.length > MAX_REQUEST_ITEMS) unpack(frame, 0, MAX_REQUEST_ITEMS);
     encoded = frame.subarray(1);
   } catch (cause) {
+    if (cause instanceof TooManyItems) return tooManyItems();
     const why = `an argument is no plain data, such as a Date or a cycle (${messageOf(cause)})`;
     return new KvorumError('ERR_INVALID_ARGUMENT', `this cannot be sent: ${why}`, { cause });
   }

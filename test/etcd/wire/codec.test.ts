@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import protobuf from 'protobufjs';
 import { expect, test } from 'vitest';
 
-import { decode, encode, encodedOnce, MAX_REQUEST_ITEMS } from '../../../src/etcd/codec.ts';
+import { decode, encode, encodedOnce, MAX_LIST_ITEMS } from '../../../src/etcd/codec.ts';
 import { EtcdError } from '../../../src/etcd/errors.ts';
 import { JsonReader } from '../../../src/etcd/gateway/json-reader.ts';
 import { fromJson, toJson } from '../../../src/etcd/gateway/json.ts';
@@ -131,7 +131,7 @@ test('a field cannot reach beyond its nested message', () => {
 test('deep nesting and endless lists are refused, in both formats', () => {
   let nested: MessageInit<'TxnRequest'> = {};
   for (let level = 0; level < 51; level++) nested = { success: [{ requestTxn: nested }] };
-  const long = { compare: Array.from({ length: MAX_REQUEST_ITEMS + 1 }, () => ({})) };
+  const long = { compare: Array.from({ length: MAX_LIST_ITEMS + 1 }, () => ({})) };
   for (const [message, text] of [
     [nested, 'more than 100 levels'],
     [long, 'too many operations'],
