@@ -70,6 +70,14 @@ export function version(key: Key): NumberGuards {
   return numbers((operator, other) => ({ target: 'version', key, operator, value: other }));
 }
 
+/**
+ * @internal Says that a step of the run with this key has made the transaction, which gives it the
+ * run's share in a full store: see src/kv/reserve.ts. Always holds, so it changes no result.
+ */
+export function onBehalfOf(run: Key): Guard<never> {
+  return version(run).lessThan(Number.MAX_SAFE_INTEGER);
+}
+
 /** Compares the revision at which the key was created; 0 for a missing key. */
 export function createRevision(key: Key): NumberGuards {
   return numbers((operator, other) => ({ target: 'createRevision', key, operator, value: other }));

@@ -15,7 +15,7 @@
  */
 import { deletedVersions, presentVersion, type HeapOfPut, type Writes } from './growth.ts';
 import type { LeaseKeys } from './lease-keys.ts';
-import { OF_CLUSTER, OF_SERVICE, SHARES } from './reserve.ts';
+import { OF_CLUSTER_BELOW_11, OF_SERVICE, SHARES } from './reserve.ts';
 import type { Sliced, WorkMeter } from './slices.ts';
 import type { ByteKey, KeyRange } from './types.ts';
 import { heapOf, heapOfDeletion, liveHeapOf, memoryOfDeletion, type DeletedKeys } from './versions/heap-cost.ts';
@@ -179,7 +179,7 @@ export class HeapRoom {
    * the journal, and others send it messages on the condition that its record exists.
    */
   #continuesWork(created: readonly ByteKey[], { isOfOwner = false, compare = [] }: Writes): boolean {
-    if (created.every((key) => key.startsWith(OF_CLUSTER))) return true;
+    if (created.every((key) => key.startsWith(OF_CLUSTER_BELOW_11))) return true;
     if (!created.every((key) => key.includes(OF_SERVICE))) return false;
     const isOpenRun = (key: ByteKey): boolean => key.endsWith('/') && liveHeapOf(this.#parts.index.find(key)) > 0;
     return isOfOwner || compare.some((each) => 'key' in each && isOpenRun(each.key));

@@ -12,11 +12,13 @@
  * a common share. So the share of a run grows with the bytes that it holds. The run that has
  * written last then has room for its next write, until it ends and frees them all.
  *
- * Replicas refuse writes by this file, so it belongs to feature level 10 and must not change. That
- * includes the paths, which are those of src/kit/keys.ts and src/kit/flow/children/child-keys.ts.
+ * Replicas refuse writes by this file, so it belongs to feature levels 10 and 11, and must not
+ * change. That includes the paths, which are those of src/kit/keys.ts and
+ * src/kit/flow/children/child-keys.ts.
  */
 import { presentVersion, type Growth, type Writes } from './growth.ts';
-import type { ByteKey } from './types.ts';
+import { RESERVED_START } from './keys.ts';
+import type { ByteKey, Compare } from './types.ts';
 import { costOf } from './versions/history.ts';
 import type { KeyIndex } from './versions/key-index.ts';
 
@@ -40,8 +42,8 @@ export const SHARES = {
 
 /** Begins the keys of a service of `kvorum/kit`, after the scope of its client. */
 export const OF_SERVICE = 'kit/s/';
-/** Begins the keys that the cluster itself uses. */
-export const OF_CLUSTER = '_';
+/** Below feature level 11, all keys that begin with this count as those of the cluster itself. */
+export const OF_CLUSTER_BELOW_11 = '_';
 /** Matches the beginning of a key of a run (`f`), or of one of its timers (`w`). */
 const OF_RUN = /(kit\/s\/[^/]+\/)(?:f\/(\d+)|w\/(\d+)\/\d+)(\/[^/]+\/[^/]+\/)/u;
 /** Follows the record of a child, and that of a run that has started a child. */
@@ -59,10 +61,39 @@ const MAX_COUNTED_KEYS = 200;
 /** A run of this size is halfway between its first and its last share. */
 const HALFWAY_BYTES = 2048;
 
+/** A write has the larger of two shares: that of its keys, and that of the step that makes it. */
 export function shareOf(writes: Writes, growth: Growth, index: KeyIndex): number {
+  const { compare = [] } = writes;
+  const others = compare.filter((each) => !namesCaller(each));
+  const ofKeys = shareOfKeys({ ...writes, compare: others }, growth, index, RESERVED_START);
+  const callers = compare.flatMap((each) => (namesCaller(each) && 'key' in each ? [each.key] : []));
+  if (callers.length === 0) return ofKeys;
+  return Math.max(ofKeys, Math.min(...callers.map((run) => shareOfStep(run, index))));
+}
+
+export function shareAtLevel10(writes: Writes, growth: Growth, index: KeyIndex): number {
+  return shareOfKeys(writes, growth, index, OF_CLUSTER_BELOW_11);
+}
+
+/** Recognizes the condition `onBehalfOf` of src/client/txn.ts, which always holds. */
+function namesCaller(compare: Compare): boolean {
+  return compare.target === 'version' && compare.operator === '<' && compare.value === Number.MAX_SAFE_INTEGER;
+}
+
+/**
+ * A step writes between two entries of its journal, so its share lies between theirs, however much
+ * it writes. With a larger share, it could leave no room for the entry that stores its result.
+ */
+function shareOfStep(run: ByteKey, index: KeyIndex): number {
+  if (runOf(run) !== run || presentVersion(index, run) === undefined) return SHARES.none;
+  return shareOfRun(run, costOf(run, 0) / 2, index);
+}
+
+/** `ofCluster`: begins the keys that the cluster itself uses. */
+function shareOfKeys(writes: Writes, growth: Growth, index: KeyIndex, ofCluster: ByteKey): number {
   const { created, deleted } = growth;
   const keys = created.length > 0 ? created : writes.puts.map(({ key }) => key);
-  if (keys.every((key) => key.startsWith(OF_CLUSTER))) return SHARES.cluster;
+  if (keys.every((key) => key.startsWith(ofCluster))) return SHARES.cluster;
   if (writes.isOfOwner === true && keys.every((key) => POSITION.test(key))) return SHARES.end;
   const isOfService = keys.every((key) => key.includes(OF_SERVICE));
   const share = isOfService ? shareOfService(writes, growth, index) : SHARES.none;
@@ -86,12 +117,15 @@ function shareOfService({ puts, compare = [], isOfOwner = false }: Writes, growt
   const addedBytes = runs.length === 1 ? Math.max(0, growth.quotaBytes) : 0;
   const shares = runs.map((run) => {
     if (deleted.has(run) || guarded.some((key) => key.startsWith(run + OF_CHILDREN))) return SHARES.end;
-    if (addsToBacklog(run, created, index)) return SHARES.backlog;
-    const [first, last] = sharesOfRun(run, index);
-    const bytes = bytesOfRun(run, index) + addedBytes;
-    return first + ((last - first) * bytes) / (bytes + HALFWAY_BYTES);
+    return addsToBacklog(run, created, index) ? SHARES.backlog : shareOfRun(run, addedBytes, index);
   });
   return Math.min(...shares);
+}
+
+function shareOfRun(run: ByteKey, addedBytes: number, index: KeyIndex): number {
+  const [first, last] = sharesOfRun(run, index);
+  const bytes = bytesOfRun(run, index) + addedBytes;
+  return first + ((last - first) * bytes) / (bytes + HALFWAY_BYTES);
 }
 
 /** Returns the shares between which that of an open run grows. */

@@ -23,10 +23,11 @@ import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
 import { growthOf, type Writes } from './growth.ts';
 import { DELETION_MESSAGE, SMALL_DELETION_KEYS } from './heap-room.ts';
+import { MAX_SERVICE_INSTANCES, overfullService } from './instance-limit.ts';
 import { compareKeys, isRegistryKey, keyToBytes } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
-import { SHARES, shareOf } from './reserve.ts';
+import { SHARES, shareAtLevel10, shareOf } from './reserve.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
 import { finish, inParts, Sorter, type Sliced } from './slices.ts';
 import { alive, compactedRevision, futureRevision, StoreReader, type LocalOptions } from './store-reader.ts';
@@ -117,6 +118,9 @@ export interface Compacted {
 }
 
 export class KvStore extends StoreReader {
+  /** Whether the cluster has the feature level of `shareOf`, and that of instance-limit.ts. */
+  hasStepShares: () => boolean = () => false;
+  limitsInstances: () => boolean = () => false;
   readonly #retention: Retention;
   readonly #view: RecordView;
   #registryRevision = 0;
@@ -665,9 +669,13 @@ export class KvStore extends StoreReader {
     }
   }
 
-  /** Returns null if the puts fit into the heap and the quota. */
+  /** Returns null if the puts fit into their services, the heap and the quota. */
   #admit(writes: Writes): CommandRefusal | null {
     if (writes.puts.length === 0) return null;
+    if (writes.puts.some(({ key }) => isRegistryKey(key)) && this.limitsInstances()) {
+      const service = overfullService(writes.puts, this.index);
+      if (service !== null) return this.#serviceFull(service);
+    }
     const { heap } = this;
     const heapOfPut = heap.heapOfPuts(this.lastRevision + 1, this.#author);
     let [heapBytes, bytes] = [0, 0];
@@ -683,7 +691,7 @@ export class KvStore extends StoreReader {
       return this.#fits(bytes) ? null : this.#makeRoom(bytes);
     }
     const growth = growthOf(writes, this.index, this.hiddenKey, heapOfPut);
-    const share = shareOf(writes, growth, this.index);
+    const share = (this.hasStepShares() ? shareOf : shareAtLevel10)(writes, growth, this.index);
     if (!heap.takes(growth.heapBytes, share)) return this.#heapFull();
     if (!this.#quotaTakes(growth.quotaBytes, share)) return this.#quotaFull(this.liveBytes, growth.quotaBytes);
     this.#excessPutBytes = bytes;
@@ -704,6 +712,12 @@ export class KvStore extends StoreReader {
       `The store is full: it takes ${details.heapBytes} bytes of memory, and the smallest heap of the members has ` +
       `room for ${details.heapLimitBytes}. Delete keys, or give each member more memory`;
     return this.#refuse('ERR_QUOTA', message, details);
+  }
+
+  #serviceFull(prefix: ByteKey): CommandRefusal {
+    const name = JSON.stringify(new TextDecoder().decode(keyToBytes(prefix)));
+    const message = `There are ${MAX_SERVICE_INSTANCES} instances below ${name} already. Use several service names`;
+    return this.#refuse('ERR_TOO_LARGE', message, { limit: MAX_SERVICE_INSTANCES });
   }
 
   #deletionRefused(): CommandRefusal {

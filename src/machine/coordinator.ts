@@ -198,7 +198,9 @@ export class Coordinator {
     if (shared !== undefined && this.leases.has(shared)) {
       return { ok: true, type: 'lease', revision: this.#kv.revision, id: shared, ttlMs };
     }
-    const shortage = this.#leaseShortage(useOf({ ttlMs, owner, ofLock: false }));
+    // A step needs this lease for its record of `once`, and each lease holds thousands of records.
+    const isForSteps = this.#kv.hasStepShares() && holdsRecords({ owner });
+    const shortage = this.#leaseShortage(isForSteps ? 'short' : useOf({ ttlMs, owner, ofLock: false }));
     if (shortage !== null) return shortage;
     const id = this.#grant(ttlMs, owner, false, at);
     return { ok: true, type: 'lease', revision: this.#kv.revision, id, ttlMs };

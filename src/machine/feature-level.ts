@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 10;
+export const FEATURE_LEVEL = 11;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -42,6 +42,12 @@ export const RECORD_LEASES_FEATURE_LEVEL = 9;
 
 /** From this level on, a full store keeps room for the work that empties it (ADR 0093). */
 export const RESERVE_FEATURE_LEVEL = 10;
+
+/** From this level on, the writes of a step have the share of its run in the reserve (ADR 0106). */
+export const STEP_SHARE_FEATURE_LEVEL = 11;
+
+/** From this level on, the registration of an instance beyond the limit is refused. */
+export const INSTANCE_LIMIT_FEATURE_LEVEL = 11;
 
 /** Lowest level that reads all records of the state. Raise it with a new kind of record. */
 export const RECORDS_FEATURE_LEVEL = 6;

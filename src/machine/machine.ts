@@ -43,7 +43,9 @@ import {
   FEATURE_LEVEL,
   FIRST_FEATURE_LEVEL,
   LONG_LIFE_FEATURE_LEVEL,
+  INSTANCE_LIMIT_FEATURE_LEVEL,
   RESERVE_FEATURE_LEVEL,
+  STEP_SHARE_FEATURE_LEVEL,
   featureLevelMessage,
 } from './feature-level.ts';
 import { numberOffset, shardNumberOf } from './first-number.ts';
@@ -153,6 +155,8 @@ export class Machine {
     const hiddenKey = (): string | null => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null);
     this.kv = new KvStore(view, settings, hiddenKey, options);
     this.kv.heap.hasShares = () => this.#featureLevel >= RESERVE_FEATURE_LEVEL;
+    this.kv.hasStepShares = () => this.#featureLevel >= STEP_SHARE_FEATURE_LEVEL;
+    this.kv.limitsInstances = () => this.#featureLevel >= INSTANCE_LIMIT_FEATURE_LEVEL;
     const coordinator = new Coordinator(view, this.kv);
     this.#coordinator = coordinator;
     this.#txnContext = {

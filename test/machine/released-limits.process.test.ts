@@ -1,7 +1,8 @@
-/** Below feature level 10, a full store gives the results of 0.9.0, so mixed members agree. */
+/** At the feature level of a release, the limits give its results, so mixed members agree. */
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { OF_RECORDS } from '../../src/kv/leases.ts';
 import type { TxnStep } from '../../src/kv/types.ts';
 import { Machine } from '../../src/machine/machine.ts';
 import type { Operation } from '../../src/machine/types.ts';
@@ -12,12 +13,17 @@ import { history, releasedVersion } from '../support/processes/released-version.
 import { TEST_SEED } from '../support/seed.ts';
 import { ACQUIRE, command, entry, plain, put } from './harness.ts';
 
-const RELEASE = '5805204';
+const RELEASES = [
+  { version: '0.9.0', commit: '5805204', level: 9 },
+  { version: '0.10.0', commit: 'cbb9dec', level: 10 },
+];
 const RUN = 'kit/s/shop/f/7/pay/';
 
 function generate(random: Random, leases: readonly string[]): Operation {
   const run = (): string => `${RUN}${random.between(0, 3)}/`;
-  const key = (): string => random.pick([`k/`, '_', `${run()}m/`, `${run()}s/`]) + random.between(0, 40);
+  const key = (): string =>
+    random.pick([`k/`, '_', '_kvorum/services/a/', 'kit/s/shop/once/', `${run()}m/`, `${run()}s/`]) +
+    random.between(0, 40);
   const lease = (): string | null => (leases.length > 0 && random.chance(0.1) ? random.pick(leases) : null);
   const write = () => put(random.chance(0.1) ? run() : key(), 'x'.repeat(random.pick([0, 30, 500, 4500])), lease());
   const step = (): TxnStep => (random.chance(0.8) ? { ...write() } : { type: 'delete', key: key(), prev: false });
@@ -26,14 +32,19 @@ function generate(random: Random, leases: readonly string[]): Operation {
     return [...new Map(all.map((each) => ['key' in each ? each.key : '', each])).values()];
   };
   const nested = () => ({ ...write(), keepValue: false, keepLease: false });
-  const owner = random.chance(0.5) ? '"app"' : null;
+  const owner = random.pick(['"app"', null, OF_RECORDS]);
   const kinds: (() => Operation)[] = [
     write,
     write,
     () => ({ type: 'txn', compare: [], then: steps(), otherwise: [] }),
     () => ({
       type: 'txn',
-      compare: [{ target: 'version', key: run(), operator: '>', value: 0 }],
+      compare: [
+        random.pick([
+          { target: 'version', key: run(), operator: '>', value: 0 },
+          { target: 'version', key: run(), operator: '<', value: Number.MAX_SAFE_INTEGER },
+        ]),
+      ],
       then: steps(),
       otherwise: [],
     }),
@@ -49,8 +60,13 @@ function generate(random: Random, leases: readonly string[]): Operation {
   return random.pick(kinds)();
 }
 
-test('0.9.0 and this code refuse the same writes at feature level 9', { ...needs(history(RELEASE)) }, async () => {
-  const released = releasedVersion(RELEASE);
+for (const { version, commit, level } of RELEASES)
+  test(`${version} and this code refuse the same writes at feature level ${level}`, { ...needs(history(commit)) }, () =>
+    compareWith(commit, level),
+  );
+
+async function compareWith(commit: string, level: number): Promise<void> {
+  const released = releasedVersion(commit);
   onTestFinished(() => released.remove());
   const old = (await import(path.join(released.root, 'src/machine/machine.ts'))) as { Machine: typeof Machine };
   const codes = new Set<string>();
@@ -67,7 +83,7 @@ test('0.9.0 and this code refuse the same writes at feature level 9', { ...needs
   };
   for (let seed = TEST_SEED; seed < TEST_SEED + 10; seed++) {
     const [random, apply, leases] = [new Random(seed), start(), [] as string[]];
-    apply({ type: 'upgrade', level: 9 });
+    apply({ type: 'upgrade', level });
     for (let count = 0; count < 1500; count++) {
       const result = apply(generate(random, leases));
       if (result !== null && 'code' in result) codes.add(result.code);
@@ -77,9 +93,14 @@ test('0.9.0 and this code refuse the same writes at feature level 9', { ...needs
   expect([...codes]).toEqual(expect.arrayContaining(['ERR_QUOTA', 'ERR_OVERLOADED']));
 
   const apply = start();
-  apply({ type: 'upgrade', level: 9 });
+  apply({ type: 'upgrade', level });
   apply({ type: 'heapLimit', bytes: 6 * 2 ** 20 });
   const { id } = apply({ type: 'leaseGrant', ttlMs: 10_000, owner: null }) as { id: string };
   for (let count = 0; count < 30_000; count++) apply(put(`k/${count}`, '', count < 15_000 ? id : null));
-  expect(apply({ type: 'deleteRange', start: 'k/', end: 'k0' })).toMatchObject({ code: 'ERR_QUOTA' });
-});
+  const deletion = apply({ type: 'deleteRange', start: 'k/', end: 'k0' });
+  if (level === 9) expect(deletion).toMatchObject({ code: 'ERR_QUOTA' });
+
+  const register = start();
+  register({ type: 'upgrade', level });
+  for (let count = 0; count <= 10_000; count++) expect(register(put(`_kvorum/services/a/${count}`))?.ok).toBe(true);
+}

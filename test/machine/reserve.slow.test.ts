@@ -1,9 +1,9 @@
-/** The room of a full store from feature level 10 on, for the quota and for the heap alike. */
+/** The room of a full store at the present feature level, for the quota and for the heap alike. */
 import { describe, expect, test } from 'vitest';
 
 import { MAX_PART } from '../../src/kv/heap-room.ts';
 import type { TxnStep } from '../../src/kv/types.ts';
-import { RESERVE_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
+import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import { MAX_LEASES } from '../../src/machine/limits.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
 import { Random } from '../../src/testing/random.ts';
@@ -43,7 +43,7 @@ const HEAP: Limit = {
 
 function limited(limit: Limit, bytes: number): Driver {
   const d = new Driver();
-  d.do({ type: 'upgrade', level: RESERVE_FEATURE_LEVEL });
+  d.do({ type: 'upgrade', level: FEATURE_LEVEL });
   d.do(limit.set(bytes));
   return d;
 }
@@ -57,6 +57,11 @@ const grant = (ttlMs: number, owner: string | null): Operation => ({ type: 'leas
 
 function ifExists(key: string, ...then: TxnStep[]): Operation {
   return { ...txn(...then), compare: [{ target: 'version', key, operator: '>', value: 0 }] };
+}
+
+/** Returns a transaction that a step of the run makes. */
+function byStepOf(run: string, ...then: TxnStep[]): Operation {
+  return { ...txn(...then), compare: [{ target: 'version', key: run, operator: '<', value: Number.MAX_SAFE_INTEGER }] };
 }
 
 /** Writes until the first refusal, and returns the number of writes. */
@@ -78,7 +83,9 @@ function joinAsOwner(d: Driver): (...then: TxnStep[]) => Operation {
 
 describe.for([QUOTA, HEAP])('with a full $name', (limit) => {
   test('generated writes are refused exactly if the model says so, and history stays bounded', async () => {
-    const key = fc.tuple(fc.constantFrom('a', '_', 'c'.repeat(90)), fc.nat(12)).map(([name, number]) => name + number);
+    const key = fc
+      .tuple(fc.constantFrom('a', '_', '_kvorum/', 'c'.repeat(90)), fc.nat(12))
+      .map(([name, number]) => name + number);
     const write = fc.record({ key, size: fc.constantFrom(null, 0, 20, 60, 200) });
     const step = fc.oneof(
       { weight: 20, arbitrary: fc.uniqueArray(write, { minLength: 1, maxLength: 3, selector: (each) => each.key }) },
@@ -101,7 +108,7 @@ describe.for([QUOTA, HEAP])('with a full $name', (limit) => {
           const deleted = each.filter((one) => one.size === null && model.has(one.key));
           const added = sum(puts.map((one) => limit.costOf(one.key, one.size!)));
           const growth = added - sum(each.map((one) => model.get(one.key) ?? 0));
-          const isOfCluster = (created.length > 0 ? created : puts).every((one) => one.key.startsWith('_'));
+          const isOfCluster = (created.length > 0 ? created : puts).every((one) => one.key.startsWith('_kvorum/'));
           const ofOthers = created.length <= deleted.length ? 0.1 : 0;
           const fits = growth <= 0 || sum(model.values()) + growth <= limit.ceiling(bytes, isOfCluster ? 1 : ofOthers);
 
@@ -208,6 +215,37 @@ describe.for([QUOTA, HEAP])('with a full $name', (limit) => {
     );
   });
 
+  test('runs whose steps write keys of their own all end, in any order of their writes', () => {
+    for (let seed = TEST_SEED; seed < TEST_SEED + 3; seed++) {
+      const random = new Random(seed);
+      const d = limited(limit, (limit === HEAP ? 6 : 8) * MIB);
+      const byOwner = joinAsOwner(d);
+      // Each run alternates between a write of its step and an entry of its journal.
+      const runs = Array.from({ length: 400 }, (_, at) => ({ key: `${RUNS}${at}/`, left: 2 * random.between(1, 4) }));
+      for (const { key } of [...runs, { key: `${RUNS}loop/` }]) d.do(put(key));
+      fill((number) => d.do(put(numbered('k/'.padEnd(1000, 'k'), number))));
+      fill((number) => d.do(ifExists(`${RUNS}loop/`, sized(numbered(`${RUNS}loop/m/`, number)))));
+      expect(d.do(byStepOf(`${RUNS}ended/`, sized('booked/by an ended run'.padEnd(100))))).toMatchObject(FULL);
+      expect(d.do(byStepOf(`${RUNS}loop/m/000000`, sized('booked/by no run'.padEnd(100))))).toMatchObject(FULL);
+      const operationOf = ({ key, left }: (typeof runs)[number]): Operation => {
+        const booked = `booked/${key.slice(RUNS.length)}`;
+        if (left % 2 === 1) return byOwner(sized(`${key}s/${left}`, 10));
+        if (left > 0) return byStepOf(key, sized(booked + left, random.pick([0, 300])));
+        // The records of the steps expire, which the end stands for here.
+        return byOwner(...[key, booked].map((start): TxnStep => ({ type: 'deleteRange', start, end: `${start}~` })));
+      };
+      let refusals = 0;
+      for (let open = runs; open.length > 0; open = open.filter(({ left }) => left >= 0)) {
+        const shuffled = open.map((run) => ({ run, at: random.float() })).toSorted((a, b) => a.at - b.at);
+        const written = shuffled.filter(({ run }) => d.do(operationOf(run)).ok);
+        for (const { run } of written) run.left--;
+        refusals += open.length - written.length;
+        expect(written.length, `seed ${seed}`).toBeGreaterThan(0);
+      }
+      expect(refusals).toBeGreaterThan(0);
+    }
+  });
+
   test('runs that together need more than the reserve all end, in any order of their writes', () => {
     for (let seed = TEST_SEED; seed < TEST_SEED + 3; seed++) {
       const random = new Random(seed);
@@ -265,7 +303,7 @@ describe('sessions and locks', () => {
     fill((number) => d.do({ type: 'counterAdd', name: `c${number}`, delta: 1 }));
     // The session of a client without an owner has only the reserve.
     expect(d.do(grant(60_000, null)).ok).toBe(ttlMs === DAY_MS);
-    fill((number) => d.do(put(numbered('_', number))));
+    fill((number) => d.do(put(numbered('_kvorum/', number))));
     d.do(HEAP.set(900_000));
     expect(d.do(grant(DAY_MS, '"kit/s/shop/d/"')).ok).toBe(true);
     const session = d.grant(60_000, '"app"');
@@ -294,7 +332,7 @@ describe('sessions and locks', () => {
     fill(() => d.do(grant(DAY_MS, null)));
     fill((number) => d.do(put('k/000000'), { key: `key-${number}` }));
     expect(d.do(ifExists(`${RUNS}1/`, sized(`${RUNS}1/m/a`))).ok).toBe(true);
-    fill((number) => d.do(put(numbered('_', number))));
+    fill((number) => d.do(put(numbered('_kvorum/', number))));
     expect(HEAP.liveBytes(d)).toBeLessThanOrEqual(MAX_PART * 4 * MIB);
   });
 });

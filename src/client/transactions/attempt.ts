@@ -87,6 +87,8 @@ export class Attempt implements KitAttempt {
   writtenAt: number | null = null;
   hasOwnWrite = false;
   effect: KitEffect | undefined;
+  /** Key of the run whose step is the caller: see `writeFor`. */
+  runKey: string | undefined;
   readonly #request: TransactionRequest;
   readonly #earlier: ReadonlyMap<string, Write> | undefined;
   readonly #openSnapshot: () => Snapshot;
@@ -232,6 +234,10 @@ export class Attempt implements KitAttempt {
   putText(given: string, text: string): void {
     const key = this.#fullKey(given);
     this.#store(key, putOf(key, text, 'none', textCodec.contentType));
+  }
+
+  writeFor(run: string): void {
+    this.runKey = this.#fullKey(run);
   }
 
   hasRoom(keys: number, bytes: number): boolean {

@@ -13,7 +13,7 @@ import type { Calls } from '../calls/caller.ts';
 import type { RunOptions } from '../calls/open-call.ts';
 import { keyLeasesOf } from '../locks/key-leases.ts';
 import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../transport/api.ts';
-import { exists, lease, modRevision, unchanged } from '../txn.ts';
+import { exists, lease, modRevision, onBehalfOf, unchanged } from '../txn.ts';
 import type { Attempt, Check } from './attempt.ts';
 import { includes, longer, spanOf, type ListedRange } from './listed-range.ts';
 import { mayBeTooOld, type NumberSupport } from './number-support.ts';
@@ -65,6 +65,8 @@ export class Commit {
   readonly #intervals = new Map<string, Interval>();
   readonly #keys = new Set<string>();
   readonly #ranges = new Map<string, ListedRange>();
+  /** Of all attempts. */
+  readonly #runKeys = new Set<string | undefined>();
   #bytes = 0;
 
   constructor(caller: Calls, numbers: NumberSupport, snapshot: Snapshot) {
@@ -97,6 +99,7 @@ export class Commit {
     for (const write of writes.values()) bytes += write.bytes;
     if (this.#keys.size + this.#ranges.size > 0 && (bytes > MAX_SHARED_BYTES || !this.#fits(attempt))) return false;
     this.#bytes = bytes;
+    this.#runKeys.add(attempt.runKey);
     for (const key of keys) this.#keys.add(key);
     for (const [name, range] of ranges) this.#ranges.set(name, longer(this.#ranges.get(name), range));
     for (const [key, check] of checks) if (!check.isOfExistence || !this.#checks.has(key)) this.#checks.set(key, check);
@@ -252,6 +255,10 @@ export class Commit {
       }
       return { put: { key, value: text, contentType, lease: id ?? undefined } };
     });
+    // New work must not get the share of a run by joining its commit. A refused commit is split.
+    const runs = this.#runKeys;
+    if (!runs.has(undefined) && conditions.length + runs.size <= MAX_TXN_OPERATIONS)
+      for (const run of runs) conditions.push(onBehalfOf(run!));
     return { if: conditions, then, else: returned.map((key) => ({ get: { key } })) };
   }
 

@@ -83,6 +83,8 @@ export interface KitAttempt {
   readonly hasOwnWrite: boolean;
   /** Stored in the record of `once`. When a repetition has ended, it has that of the first call. */
   effect: KitEffect | undefined;
+  /** Gives the commit the share of an open run in the reserve of a full store. */
+  writeFor(run: string): void;
   /** Whether so many further keys and written bytes stay within the limits of a transaction. */
   hasRoom(keys: number, bytes: number): boolean;
   /**

@@ -6,6 +6,7 @@ import { textOf } from '../../base/utf8.ts';
 import { put, type PutOperation } from '../../client/index.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkPart, type ServiceKeys } from '../keys.ts';
+import { txnWithRoom } from '../calls/room-wait.ts';
 import { followPrefix, type KeyBatch, type PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext, ServicePart } from '../types.ts';
 import { Cache, type CacheOptions } from './cache.ts';
@@ -68,7 +69,7 @@ export class Caches implements ServicePart {
       isCurrent: () => this.#context.environment.now() - this.#confirmedAt < VALID_MS,
       send: async (key) => {
         const operation = invalidation(this.#context.keys, name, key === null ? null : [key]);
-        await this.#context.client.txn({ then: [operation] });
+        await txnWithRoom(this.#context)({ then: [operation] });
       },
     });
     this.#caches.set(name, cache);

@@ -22,6 +22,12 @@ export interface StepCalls {
   readonly running: Set<Promise<unknown>>;
   /** No write may be sent twice, not even by the retries of `httpClient`. */
   readonly isAtMostOnce: boolean;
+  /** Aborts when the instance loses the shard of the run. */
+  readonly signal: AbortSignal;
+  /** Whether the run has gone on without the end of the last attempt. */
+  isAbandoned(): boolean;
+  /** Gives `onError` an error for which a call of the step waits. */
+  report(error: unknown): void;
 }
 
 const storage = new AsyncLocalStorage<AttemptCalls>();
@@ -36,6 +42,8 @@ export class AttemptCalls {
   hasWritten = false;
   /** A request has ended with the loss of the shard. */
   wasAborted = false;
+  /** The function has ended or timed out. */
+  hasEnded = false;
   /** Error that leaves no outcome open, such as that of a wait with which the attempt has begun. */
   waitError: { readonly error: unknown } | null = null;
   /** Error that the function of a transaction with the key of the step has thrown. */

@@ -6,6 +6,7 @@ import { exists, get, missing, type Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext, traceOf } from '../calls/call-context.ts';
 import { currentStep } from '../calls/attempt-calls.ts';
+import { txnWithRoom } from '../calls/room-wait.ts';
 import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
@@ -128,7 +129,7 @@ export async function ensureRun(context: RequestContext, start: RunStart, given?
   const { keys } = context;
   const finished = keys.finished(start.flow, start.id);
   const reads = [get(finished), get(keys.run(start.flow, start.id)), ...getMarks(keys)];
-  const { succeeded, responses, revision } = await context.client.txn(
+  const { succeeded, responses, revision } = await txnWithRoom(context)(
     { if: [...write.if, ...notMoved(keys)], then: write.then, else: reads },
     { signal: start.signal },
   );
@@ -175,7 +176,7 @@ export async function sendMessage(
   message: RunMessage,
   messageId: string = randomId(context.environment),
 ): Promise<void> {
-  const { client, keys } = context;
+  const { keys } = context;
   const { flow, id } = message;
   const write = messageWrite(context, message, messageId);
   // The caller may change its data from now on.
@@ -188,7 +189,7 @@ export async function sendMessage(
   const key = messageKey(context, message, messageId);
   for (;;) {
     // A repetition leaves the first message as it is. If the run has taken that, it drops this one.
-    const { succeeded, responses } = await client.txn({
+    const { succeeded, responses } = await txnWithRoom(context)({
       if: [...write.if, missing(key), ...notMoved(keys)],
       then: write.then,
       else: [get(keys.finished(flow, id)), get(key), ...getMarks(keys)],

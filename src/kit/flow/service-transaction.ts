@@ -8,9 +8,10 @@ import { utf8 } from '../../base/utf8.ts';
 import { hashOfBytes } from '../../base/xxh32.ts';
 import type { KeyTransaction, TransactOptions } from '../../client/index.ts';
 import type { KitAttempt, KitEffect } from '../../client/transactions/transaction-types.ts';
-import { KvorumError } from '../../errors.ts';
+import { checkFunction, KvorumError } from '../../errors.ts';
 import { currentStep, noteWrite } from '../calls/attempt-calls.ts';
 import { noteCommitted, noteRolledBack } from '../calls/once-keys.ts';
+import { withRoom } from '../calls/room-wait.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
@@ -82,8 +83,9 @@ export class ServiceTransactions {
     let last = null as KitAttempt | null;
     let lateMarkers: readonly LateMarker[] = [];
     const step = currentStep();
-    const call = async (tx: KeyTransaction, attempt: KitAttempt): Promise<T> => {
+    const call = async (tx: KeyTransaction, attempt: KitAttempt, run: string | undefined): Promise<T> => {
       last = attempt;
+      if (run !== undefined) attempt.writeFor(run);
       try {
         const items: TransactionItems = { exist: false, lateMarkers: [] };
         ({ lateMarkers } = items);
@@ -97,7 +99,10 @@ export class ServiceTransactions {
       }
     };
     try {
-      const result = await client.transactForKit(typeof work === 'function' ? call : work, options, keys.onceRecords);
+      checkFunction('work', work);
+      const commit = (run?: string): Promise<T> =>
+        client.transactForKit((tx, attempt) => call(tx, attempt, run), options, keys.onceRecords);
+      const result = await withRoom(this.#context, commit, options.signal);
       const once = keyOf(options);
       // A record of 0.8.0 does not tell what its transaction has done.
       const { effect = 'keys and items', writtenAt: revision } = last!;

@@ -7,6 +7,7 @@ import { inBackground } from '../background-context.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { currentAttempt, currentStep } from '../calls/attempt-calls.ts';
+import { namingRun, withRoom } from '../calls/room-wait.ts';
 import { RateWindow, type StoredWindow } from './rate-window.ts';
 
 /** Options of `service.rateLimit`. */
@@ -26,6 +27,8 @@ export interface AcquireOptions {
 interface Waiter {
   /** `tryAcquire` does not wait for the next interval. */
   readonly isPatient: boolean;
+  /** Key of the caller's run, if a full store has refused the permit before. */
+  readonly run: string | undefined;
   settle(result: boolean | Error): void;
 }
 
@@ -101,15 +104,12 @@ export class RateLimit {
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
-    await asWait(this.#wait(true, timeoutMs, signal));
+    await asWait(withRoom(this.#context, (run) => this.#wait({ isPatient: true, run }, timeoutMs, signal), signal));
   }
 
   /** Resolves with true if there is a permit now. Does not wait for the next interval. */
   tryAcquire(): Promise<boolean> {
-    if (!this.#hasPermit() && (this.#waiting.size > 0 || this.#isPausing)) {
-      return this.#failure === null ? Promise.resolve(false) : Promise.reject(this.#failure);
-    }
-    return asWait(this.#wait(false, Infinity, undefined));
+    return asWait(withRoom(this.#context, (run) => this.#try(run)));
   }
 
   /** @internal */
@@ -119,7 +119,18 @@ export class RateLimit {
     await this.#running;
   }
 
-  #wait(isPatient: boolean, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  #try(run: string | undefined): Promise<boolean> {
+    if (!this.#hasPermit() && (this.#waiting.size > 0 || this.#isPausing)) {
+      return this.#failure === null ? Promise.resolve(false) : Promise.reject(this.#failure);
+    }
+    return this.#wait({ isPatient: false, run }, Infinity, undefined);
+  }
+
+  #wait(
+    { isPatient, run }: Omit<Waiter, 'settle'>,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
     const { environment } = this.#context;
     if (this.#closed.signal.aborted) return Promise.reject(new KvorumError('ERR_CLOSED', 'the service is closed'));
     return new Promise((resolve, reject) => {
@@ -128,6 +139,7 @@ export class RateLimit {
         timeoutMs === Infinity ? () => undefined : environment.after(timeoutMs, () => waiter.settle(this.#late()));
       const waiter: Waiter = {
         isPatient,
+        run,
         settle: (result) => {
           if (!this.#waiting.delete(waiter)) return;
           cancel();
@@ -243,8 +255,9 @@ export class RateLimit {
       taken: taken + amount,
       age,
     };
+    const run = this.#waiting.values().find((waiter) => waiter.run !== undefined)?.run;
     const result = await client.txn({
-      if: [revision === 0 ? missing(this.#key) : modRevision(this.#key).is(revision)],
+      if: [revision === 0 ? missing(this.#key) : modRevision(this.#key).is(revision), ...namingRun(run)],
       then: [put(this.#key, JSON.stringify(next))],
       else: [get(this.#key)],
     });

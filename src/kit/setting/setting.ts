@@ -3,9 +3,10 @@ import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
 import { isTransient } from '../../base/retry.ts';
 import { textOf, utf8 } from '../../base/utf8.ts';
-import { text, type StandardSchema } from '../../client/index.ts';
+import { put, text, type StandardSchema } from '../../client/index.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { inBackground } from '../background-context.ts';
+import { namingRun, withRoom } from '../calls/room-wait.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 import type { LiveSetting } from './declarations.ts';
@@ -85,7 +86,8 @@ export class Setting<Value, Input = Value> {
   async set(value: Input): Promise<void> {
     const { json } = this.#parse(jsonOf(this.name, value));
     const client = this.#context.client.with(text);
-    const { revision } = await client.put(this.#key, json, { contentType: 'application/json' });
+    const then = [put(this.#key, json, { contentType: 'application/json' })];
+    const { revision } = await withRoom(this.#context, (run) => client.txn({ if: namingRun(run), then }));
     this.#store.apply(this.#key, utf8(json), revision);
   }
 

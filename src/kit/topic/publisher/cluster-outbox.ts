@@ -6,6 +6,7 @@ import { textOf } from '../../../base/utf8.ts';
 import { bytes, del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
+import { txnWithRoom } from '../../calls/room-wait.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
 import { shardOf, sortable } from '../../keys.ts';
@@ -37,7 +38,7 @@ export class ClusterPublisher {
 
   /** Resolves when the event is stored, and will certainly be published. */
   async publish({ topic, event, key, data, latest }: EventItem): Promise<void> {
-    const { client, environment, keys } = this.#context;
+    const { environment, keys } = this.#context;
     const now = environment.wallNow();
     // The events of this process keep their order.
     this.#last = Math.max(this.#last + 1, Math.floor(now * 1000));
@@ -47,7 +48,7 @@ export class ClusterPublisher {
       topic,
       event: { event, key, data, at: Math.floor(now), trace, traceState, latest },
     };
-    const { succeeded, responses } = await client.txn({
+    const { succeeded, responses } = await txnWithRoom(this.#context)({
       if: notMoved(keys),
       then: [put(`${keys.outbox}${id}`, JSON.stringify(waiting), { contentType: json().contentType })],
       else: getMarks(keys),

@@ -90,10 +90,16 @@ export class AttemptLoop {
     this.#parts = parts;
     this.#work = work;
     this.#options = options;
-    this.#calls = { running: new Set(), isAtMostOnce: guard?.rules.attempts === 1 && guard.rules.effect !== 'none' };
+    this.#signal = parts.owner.shard.signal;
+    this.#calls = {
+      running: new Set(),
+      isAtMostOnce: guard?.rules.attempts === 1 && guard.rules.effect !== 'none',
+      signal: this.#signal,
+      isAbandoned: () => parts.control.isAbandoned || !isOwned(parts.owner.shard),
+      report: (error) => parts.owner.context.report(error, { part: `flow ${parts.run.flow.name}`, key: parts.run.id }),
+    };
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
-    this.#signal = parts.owner.shard.signal;
     this.#mayHaveTakenEffect = guard?.evidence.hasLostResponse === true;
   }
 
@@ -126,10 +132,12 @@ export class AttemptLoop {
       guard?.attemptBegins();
       try {
         const result = await this.#call(attempt);
+        attempt.hasEnded = true;
         // The function may have caught the error of a request, or not have waited for its end.
         if (purpose === 'repetition') await this.#requestsEnded();
         next = this.#afterSuccess(result, attempt);
       } catch (error) {
+        attempt.hasEnded = true;
         if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
           // The database knows a newer owner, or has lost the fence of this one.
           shard.release();

@@ -6,6 +6,7 @@
 import { del, missing, put, text, type Operation, type PutOperation, type Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
+import { txnWithRoom } from '../../../calls/room-wait.ts';
 import { notMoved } from '../../../cells/moved-mark.ts';
 import type { KitContext, RequestContext } from '../../../types.ts';
 import { isLoopMessage } from '../../loops/loop-messages.ts';
@@ -40,8 +41,8 @@ export async function storeEarly(
   messageId: string,
   message: StoredMessage,
 ): Promise<boolean> {
-  const { client, keys } = context;
-  const { succeeded } = await client.txn({
+  const { keys } = context;
+  const { succeeded } = await txnWithRoom(context)({
     if: [
       missing(keys.run(run.flow, run.id)),
       missing(keys.finished(run.flow, run.id)),

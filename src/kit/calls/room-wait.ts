@@ -1,0 +1,66 @@
+/**
+ * Lets the writes of a step wait for room in a full store, within their attempt (ADR 0106).
+ *
+ * Suppose that a step pays a seller, and then books the payment with `transact`. If ERR_QUOTA ended
+ * the attempt, the run would fail or get stuck, although its end is what makes room. So a refused
+ * write is repeated in the name of its run, which gives it that run's share of the reserve.
+ */
+import { Backoff } from '../../base/backoff.ts';
+import { pause } from '../../base/environment.ts';
+import type { Client, Guard } from '../../client/index.ts';
+import { onBehalfOf } from '../../client/txn.ts';
+import type { KitContext } from '../types.ts';
+import { currentAttempt } from './attempt-calls.ts';
+import { isFullStore } from './refusals.ts';
+
+type RoomContext = Pick<KitContext, 'keys' | 'environment'>;
+
+/** Each repetition is an entry of the log, but the run should continue soon after there is room. */
+const BACKOFF = { baseMs: 100, maxMs: 5000 };
+
+/**
+ * Calls `write`, and in a step or undo repeats it while the store is full. A repetition gets the
+ * key of the run. The wait ends with the attempt, because a later write could follow the undo.
+ */
+export async function withRoom<T>(
+  context: RoomContext,
+  write: (run?: string) => Promise<T>,
+  signal?: AbortSignal,
+): Promise<T> {
+  const attempt = currentAttempt();
+  if (attempt === undefined) return await write();
+  let run: string | undefined;
+  let backoff: Backoff | undefined;
+  for (;;) {
+    try {
+      return await write(run);
+    } catch (error) {
+      if (!isFullStore(error) || error.outcome !== 'none') throw error;
+      if (run !== undefined) {
+        if (backoff === undefined) attempt.step.report(error);
+        backoff ??= new Backoff(context.environment, BACKOFF);
+        const ends = signal === undefined ? attempt.step.signal : AbortSignal.any([attempt.step.signal, signal]);
+        await pause(context.environment, backoff.next(), ends);
+        ends.throwIfAborted();
+      }
+      if (attempt.hasEnded || attempt.step.isAbandoned()) throw error;
+      const { flow, id } = attempt.scope.caller;
+      run = context.keys.run(flow, id);
+    }
+  }
+}
+
+/** Returns the conditions that give a transaction the share of a run. */
+export function namingRun(run: string | undefined): readonly Guard<never>[] {
+  return run === undefined ? [] : [onBehalfOf(run)];
+}
+
+/** Returns the `txn` for a call of the user, which waits for room if a step is the caller. */
+export function txnWithRoom(context: RoomContext & Pick<KitContext, 'client'>): Client['txn'] {
+  return (transaction, options) =>
+    withRoom(
+      context,
+      (run) => context.client.txn({ ...transaction, if: [...(transaction.if ?? []), ...namingRun(run)] }, options),
+      options?.signal,
+    );
+}

@@ -1,0 +1,111 @@
+/** The calls that a step makes through the kit while the store is full. */
+import { expect, onTestFinished, test } from 'vitest';
+import { z } from 'zod';
+
+import { KvorumError } from '../../../src/errors.ts';
+import { service, topic, type Flow, type Service, type StepOptions } from '../../../src/kit/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+
+const other: Flow<string, void> = { name: 'other' };
+const events = topic('shop', { paid: z.object({ id: z.string(), note: z.string() }) }, { key: 'id' });
+
+/** Each call writes about as many bytes as `text` has. */
+const CALLS = {
+  transact: (shop: Service, text: string) => shop.transact((tx) => tx.put('booking', text)),
+  startRun: (shop: Service, text: string) => shop.startRun(other, 'o', text),
+  execute: (shop: Service, text: string) => shop.execute(other, 'o', text),
+  send: (shop: Service, text: string) => shop.send(other, 'later', 'note', text),
+  publish: (shop: Service, text: string) => shop.publish(events.paid, { id: '1', note: text }),
+  setting: (shop: Service, text: string) => shop.setting('motto', z.string(), '').set(text),
+};
+const SMALL_CALLS = {
+  ...CALLS,
+  acquire: (shop: Service) => shop.rateLimit('bank', { limit: 5, interval: '1s' }).acquire(),
+  tryAcquire: (shop: Service) => shop.rateLimit('bank', { limit: 5, interval: '1s' }).tryAcquire(),
+  invalidate: (shop: Service) => shop.cache('prices', () => 1).invalidate('cup'),
+};
+/** More than the share of a small run. */
+const LARGE = 'x'.repeat(30_000);
+
+/** Fills the store, and lets a step of an open run make the call. */
+async function callInFullStore(call: (shop: Service) => Promise<unknown>, options: StepOptions<void> = {}) {
+  const cluster = await simCluster({ seed: 7, nodes: 1, store: { quotaBytes: 2 ** 21 } });
+  onTestFinished(() => cluster.close());
+  const counts = { attempts: 0 };
+  const app = await cluster.startProcess(async (given) => {
+    const shop = service('shop', given);
+    shop.flow(other, () => undefined);
+    const order = shop.flow('order', async (run) => {
+      await run.waitFor('go');
+      await run.step('book', async () => void (counts.attempts++, await call(shop)), { attempts: 1, ...options });
+    });
+    await shop.start();
+    return { shop, order };
+  });
+  await app.run(({ shop, order }) => shop.startRun(order, '1', null));
+  await app.run(({ shop }) => shop.execute(other, 'first', ''));
+  await cluster.advance('10s');
+  const client = cluster.client();
+  for (let size = 200_000, count = 0; size >= 1; count++) {
+    const error = await cluster.run(client.put(`data/${count}`, 'x'.repeat(size)).catch((reason: unknown) => reason));
+    if (KvorumError.is(error, 'ERR_QUOTA')) size >>= 1;
+  }
+  await app.run(({ shop, order }) => shop.send(order, '1', 'go'));
+  await cluster.advance('1m');
+  const state = async () => (await app.run(({ shop, order }) => shop.run(order, '1')))!.state;
+  const makeRoom = async (): Promise<void> => {
+    await cluster.run(client.deleteRange({ prefix: 'data/' }));
+    await cluster.advance('30s');
+  };
+  return { cluster, app, client, counts, state, makeRoom };
+}
+
+test.for(Object.keys(SMALL_CALLS))('%s in a step has the share of its run', async (name) => {
+  const call = SMALL_CALLS[name as keyof typeof SMALL_CALLS];
+  const { counts, state } = await callInFullStore((shop) => call(shop, 'x'.repeat(100)));
+  expect([await state(), counts.attempts]).toEqual(['finished', 1]);
+});
+
+test.for(Object.keys(CALLS))('%s beyond that share waits for room within its attempt', async (name) => {
+  const { app, counts, state, makeRoom } = await callInFullStore((shop) => CALLS[name as 'send'](shop, LARGE));
+  expect(await state()).toBe('running');
+  expect(app.errors).toContainEqual(expect.objectContaining({ code: 'ERR_QUOTA' }));
+  await makeRoom();
+  expect([await state(), counts.attempts]).toEqual(['finished', 1]);
+});
+
+test('a call outside of a step is refused at once', async () => {
+  const { app } = await callInFullStore(() => Promise.resolve());
+  await expect(app.run(({ shop }) => CALLS.transact(shop, 'x'.repeat(3000)))).rejects.toMatchObject({
+    code: 'ERR_QUOTA',
+  });
+});
+
+test('a transaction outside of a step does not get the share of a step whose commit it joins', async () => {
+  const outcomes: unknown[] = [];
+  const { cluster, app, client, makeRoom } = await callInFullStore((shop) => shop.transact((tx) => tx.put('a', LARGE)));
+  await app.run(async ({ shop }) => {
+    const write = (key: string, run?: string) =>
+      client.transactForKit(
+        (tx, attempt) => (run !== undefined && attempt.writeFor(run), tx.put(key, 'x'.repeat(500)), tx.add('sum', 1)),
+        {},
+        'once/',
+      );
+    const { entries } = await client.keys({ prefix: 'kit/s/shop/f/' });
+    const both = await Promise.allSettled([write('of step', entries[0]!.key), write('of request')]);
+    outcomes.push(shop.name, ...both.map(({ status }) => status));
+  });
+  expect(outcomes).toEqual(['shop', 'fulfilled', 'rejected']);
+  await makeRoom();
+  expect(await cluster.run(client.get('sum'))).toMatchObject({ value: '1' });
+});
+
+test.for([
+  { end: 'its timeout', options: { timeout: '10s' }, other: () => new Promise(() => undefined) },
+  { end: 'the error of a parallel call', options: {}, other: () => Promise.reject(new Error('declined')) },
+] as const)('a write stops waiting when $end ends the attempt', async ({ options, other: parallel }) => {
+  const call = (shop: Service) => Promise.all([CALLS.transact(shop, LARGE), parallel()]);
+  const { cluster, client, state, makeRoom } = await callInFullStore(call, options);
+  await makeRoom();
+  expect([await state(), await cluster.run(client.get('booking'))]).toEqual(['failed', null]);
+});
