@@ -21,9 +21,9 @@ const FIRST_POLICY = `// Who may do what. Callers without a token can neither re
   "principals": {
     "root": { "roles": ["admin"] },
     "prometheus": { "roles": ["monitor"] },
+    // A service needs this line, and its key role below, which grants the exact name "orders".
     // "orders": { "write": ["orders/", "kit/s/orders/"], "keyRoles": ["orders"] },
   },
-  // A key role grants one exact name, such as the shard space of a service.
   // "keyRoles": { "orders": [{ "access": "readwrite", "key": "orders" }] },
 }
 `;
@@ -91,7 +91,7 @@ export async function runInit(options: InitOptions): Promise<InitResult> {
     ...secrets.notes,
     ...(await stageCertificates(folder, members, stepOf('ca'), nowMs)),
     stageAdminToken(folder, secrets, policy, nowMs),
-    ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so the cluster is open to every caller`]),
+    ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so every token has full access`]),
     ...(environment === null ? [] : describeEnvironment(environment)),
     ...warningsOfCount(members),
   ];

@@ -174,7 +174,7 @@ export class ProductionSite {
   /** Follows "Services". */
   async addService(): Promise<void> {
     const file = path.join(this.home, 'access.json');
-    writeFileSync(file, readFileSync(file, 'utf8').replace('// "orders"', '"orders"'));
+    writeFileSync(file, readFileSync(file, 'utf8').replaceAll('// "', '"'));
     await this.run(blocksOf('operate/installing-a-cluster.md', 'Services')[0]!);
     this.deployService();
   }
