@@ -135,7 +135,9 @@ async function openDatabase(service: string, location: string, closers: (() => u
   if (/^postgres(?:ql)?:\/\//iu.test(location)) {
     const pool = new (loadPg().Pool)({ connectionString: location, max: 2 });
     closers.push(() => pool.end());
-    return postgres(pool);
+    // If this query fails, so does the caller's first one, which reports the error.
+    const onPath = await pool.query("select 1 where to_regclass('kit_position') is not null").catch(() => null);
+    return postgres(pool, onPath?.rowCount === 0 ? { schema: 'kvorum' } : {});
   }
   // SQLite would create the file.
   if (!existsSync(location)) {

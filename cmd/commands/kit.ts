@@ -245,21 +245,32 @@ async function request(
   });
 }
 
-const tables: CommandDeclaration<typeof CONFIG_OPTION> = {
+const TABLES_OPTIONS = {
+  schema: option({
+    flags: '--schema <name>',
+    description: "the service's option schema, if it has one",
+    parse: text,
+    fallback: undefined,
+    callOnly: true,
+  }),
+  ...CONFIG_OPTION,
+} satisfies Options;
+
+const tables: CommandDeclaration<typeof TABLES_OPTIONS> = {
   name: 'tables',
   summary: 'print the statements that create the tables of the kit',
   description:
     'Print the SQL statements that create the tables of kvorum/kit, for a migration.\n' +
     'A service creates missing tables itself, if its database user may do so.',
   args: [['<DIALECT>', 'postgres or sqlite']],
-  options: CONFIG_OPTION,
+  options: TABLES_OPTIONS,
   examples: [['kvorum kit tables postgres | psql shop', '']],
-  run: async ({ args: [dialect] }) => {
+  run: async ({ args: [dialect], values: { schema } }) => {
     if (dialect !== 'postgres' && dialect !== 'sqlite') throw new UsageError('DIALECT must be postgres or sqlite');
     const { kitTableStatements } = await import('../../src/kit/tools.ts');
     const { write } = await import('../output/output.ts');
     await write(
-      kitTableStatements(dialect)
+      kitTableStatements(dialect, { schema })
         .map((statement) => `${statement};\n`)
         .join(''),
     );

@@ -56,6 +56,7 @@ export function showRemains(plan: Plan, cells: number): string {
   if (statements.length > 0) {
     lines.push('For a clean start, execute this before the next start, and empty your own tables:');
     lines.push(...statements.map((statement) => `  ${printable(statement)};`));
+    lines.push('On PostgreSQL, first put the schema of these tables on the search_path. By default, it is kvorum.');
   }
   return lines.map((line) => `${line}\n`).join('');
 }

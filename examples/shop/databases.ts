@@ -24,10 +24,15 @@ export interface OpenDatabase {
   readonly close: () => Promise<void>;
 }
 
-/** `location`: URL of a PostgreSQL database, or path of a SQLite file. */
-export function openDatabase(location: string): OpenDatabase {
+/** `location`: URL of a PostgreSQL database, or path of a SQLite file. `options`: of `pg`. */
+export function openDatabase(location: string, options?: string): OpenDatabase {
   if (isPostgres(location)) {
-    const pool = new pg.Pool({ connectionString: location, max: CONNECTIONS, query_timeout: QUERY_TIMEOUT_MS });
+    const pool = new pg.Pool({
+      connectionString: location,
+      options,
+      max: CONNECTIONS,
+      query_timeout: QUERY_TIMEOUT_MS,
+    });
     const db = postgres(pool);
     return {
       db,
@@ -67,7 +72,8 @@ export class ShopDatabases {
   async create(service: string): Promise<string> {
     const location = this.#locationOf(service);
     if (!this.#open.has(service)) {
-      this.#open.set(service, openDatabase(location));
+      // The scenarios also read the kit's tables, which are in the schema `kvorum`.
+      this.#open.set(service, openDatabase(location, '-c search_path=public,kvorum'));
       if (this.#server !== null) await this.#administer(`create database ${this.#nameOf(service)}`);
     }
     return location;

@@ -10,6 +10,7 @@ import { REAL_ENVIRONMENT } from '../../src/base/environment.ts';
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { SpareConnection } from '../../src/kit/database/spare-connection.ts';
+import { kitTables } from '../../src/kit/database/tables.ts';
 import { DatabaseLosses } from '../../src/kit/flow/copies/database-losses.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
 import {
@@ -44,6 +45,8 @@ describe('PostgreSQL', needs('postgres'), () => {
 
   beforeAll(async () => {
     server = await PostgresServer.start();
+    // The tests name the tables without a schema. Those of tenants.ts cover the schema `kvorum`.
+    await open().query(kitTableStatements('postgres', { schema: 'public' }).join(';'));
   });
 
   afterEach(async () => {
@@ -156,6 +159,29 @@ describe('PostgreSQL', needs('postgres'), () => {
     await admin.query('drop table if exists kit_outbox; drop table if exists kit_done');
     await Promise.all(Array.from({ length: 8 }, () => open({ max: 1 }).createTables()));
     expect((await admin.query('select * from kit_outbox')).rowCount).toBe(0);
+  });
+
+  test('a wrong number of parameters and an exceeded temp_file_limit are no outage', async () => {
+    const database = open({ options: '-c temp_file_limit=0 -c work_mem=64kB' });
+    const statements = [
+      ['select $1::int, $2::int', [1]],
+      ['select * from generate_series(1, 100000)', []],
+    ] as const;
+    const errors: unknown[] = [];
+    for (const [text, values] of statements) {
+      await database.transaction((sql) => sql.query(text, values)).catch((error: unknown) => errors.push(error));
+    }
+    expect(errors).toMatchObject([{ code: '08P01' }, { code: '53400' }]);
+    expect(errors.filter((error) => database.isUnavailable(error))).toEqual([]);
+  });
+
+  test('a connection that has refused a write leaves the pool, even if the function wraps the error', async () => {
+    const database = open({ max: 1 });
+    const write = (sql: Sql): Promise<unknown> =>
+      sql.query('delete from kit_done where false').catch(() => Promise.reject(new Error('wrapped')));
+    await database.query('set default_transaction_read_only = on');
+    await expect(database.transaction(write)).rejects.toThrow('wrapped');
+    expect(await database.transaction(write)).toMatchObject({ rowCount: 0 });
   });
 
   test('the outbox knows its deleted rows', async () => {
@@ -321,9 +347,9 @@ describe('PostgreSQL', needs('postgres'), () => {
     const url = Object.assign(new URL(server.url), { username: 'clerk' });
     const options = '-c search_path=old';
     const clerk = open({ connectionString: url.href, options });
-    await expect(clerk.createTables()).rejects.toMatchObject({ code: '42501' });
+    await expect(clerk.createTables()).rejects.toMatchObject({ code: 'ERR_CONFIG' });
     const migration = open({ options });
-    const statements = kitTableStatements('postgres');
+    const statements = kitTables('postgres').flatMap((table) => table.statements);
     for (const statement of statements) if (!statement.includes('kit_runs')) await migration.query(statement);
     await clerk.createTables();
     const select = (): Promise<unknown> => selectRun(clerk, 'shop', { flow: 'checkout', id: '1' }).catch(refusalOf);

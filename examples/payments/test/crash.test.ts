@@ -18,7 +18,7 @@ const pglite = await PGlite.create();
 after(() => pglite.close());
 
 async function openWorld(cluster: SimCluster) {
-  await pglite.exec(`drop schema public cascade; create schema public; ${SCHEMA}`);
+  await pglite.exec(`drop schema if exists public, kvorum cascade; create schema public; ${SCHEMA}`);
   const configOf = (kit: ServiceOptions, network: SimProcessNetwork): Config => ({
     kit,
     database: network.postgres(pglite),

@@ -1,6 +1,6 @@
 /** Runs the transaction of `withFence` on a connection of `pg`. */
 import { handleOf, withHandle, type Call, type GateOf, type Work } from './connection-handle.ts';
-import { isInTransaction, isQueryTimeout } from './sql-drivers.ts';
+import { hasSqlState, isInTransaction, isQueryTimeout, READ_ONLY } from './sql-drivers.ts';
 import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, type FencedWork } from './fenced-work.ts';
 import { rollbackEnded, ROLLING_BACK, withDeadline } from './late-answers.ts';
 import { rolledBack, StatementGate, transactionEnded } from './statement-gate.ts';
@@ -80,7 +80,7 @@ export async function inPg(
       const isSilent = watchTraffic(connection);
       const isLate = await withDeadline(isDropped, ROLLBACK_MS, () => true);
       // A pool destroys the connection when it is released, and the server rolls back.
-      if (isPooled) isAbandoned = isLate;
+      if (isPooled) isAbandoned = isLate || hasSqlState(error, READ_ONLY);
       else if (isLate) rollBackLater(connection, isDropped, () => isSilent() && (!isQueued || gate.streams.size > 0));
       if (breaks.length > 0 && !isCommitOpen) fenced.explainBreak(breaks.find(isIdleTimeout) ?? error);
       throw error;

@@ -10,7 +10,7 @@ import type { Duplex } from 'node:stream';
 
 import { builtin } from '../transport/builtin.ts';
 import type { Call, Work } from './connection-handle.ts';
-import type { PostgresDatabase } from './sql-drivers.ts';
+import { hasSqlState, READ_ONLY, type PostgresDatabase } from './sql-drivers.ts';
 import { isIdleTimeout, refuseOpenTransaction, ROLLBACK_MS, type FencedWork } from './fenced-work.ts';
 import { withDeadline } from './late-answers.ts';
 import { StatementGate, transactionEnded } from './statement-gate.ts';
@@ -18,6 +18,7 @@ import { StatementGate, transactionEnded } from './statement-gate.ts';
 /** The `sql` of `postgres`. */
 export type Sql = Extract<PostgresDatabase, { unsafe: unknown }> & {
   begin(...args: [work: ScopeWork] | [modes: string, work: ScopeWork]): PromiseLike<unknown>;
+  readonly options?: { readonly max?: number };
 };
 
 type ScopeWork = (sql: Scope) => Promise<unknown>;
@@ -64,12 +65,26 @@ class SocketGate extends StatementGate {
 
 export async function inPostgresJs(sql: Sql, fenced: FencedWork, work: Work): Promise<unknown> {
   refuseOpenTransaction(sql);
-  await fenced.claim(sql);
-  const { promise: thrown, reject: onThrow } = Promise.withResolvers<never>();
-  const ended = inTransaction(sql, fenced, work, onThrow);
-  // Behind a slow statement, the driver rolls back later.
-  const late = thrown.catch((error: Error) => withDeadline(ended, ROLLBACK_MS, () => Promise.reject(error)));
-  return await Promise.race([ended, late]);
+  try {
+    await fenced.claim(sql);
+    const { promise: thrown, reject: onThrow } = Promise.withResolvers<never>();
+    const ended = inTransaction(sql, fenced, work, onThrow);
+    // Behind a slow statement, the driver rolls back later.
+    const late = thrown.catch((error: Error) => withDeadline(ended, ROLLBACK_MS, () => Promise.reject(error)));
+    return await Promise.race([ended, late]);
+  } catch (error) {
+    if (hasSqlState(error, READ_ONLY)) await withDeadline(leaveReplica(sql), ROLLBACK_MS, () => undefined);
+    throw error;
+  }
+}
+
+/**
+ * The driver can neither close nor choose a single connection. So each free connection gets a
+ * statement, which ends its session if that is read-only, and then fails.
+ */
+function leaveReplica(sql: Sql): Promise<unknown> {
+  const text = "select pg_terminate_backend(pg_backend_pid()) where current_setting('transaction_read_only')::bool";
+  return Promise.allSettled(Array.from({ length: sql.options?.max ?? 1 }, () => sql.unsafe(text, [])));
 }
 
 /** `onThrow` is called before the rollback. */

@@ -74,3 +74,6 @@ function hasCause(error: unknown, test: (fields: Readonly<Record<string, unknown
   const { cause, original, meta, driverAdapterError } = fields;
   return test(fields) || [cause, original, meta, driverAdapterError].some((each) => hasCause(each, test, depth - 1));
 }
+
+/** SQLSTATE of a write on a replica. The connection stays there, even if its host name moves on. */
+export const READ_ONLY = '25006';

@@ -2,14 +2,14 @@
 import { Backoff } from '../../base/backoff.ts';
 import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { checkFence, claimFence, type Shard } from '../../client/index.ts';
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { checkOptions } from '../options.ts';
 import { checkIsolation, checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm, type Orm, type TransactionOf } from './shared-pool.ts';
 import { SpareConnection, URGENT_QUERY } from './spare-connection.ts';
 import { TableLocations } from './table-locations.ts';
-import { kitTables, type Table } from './tables.ts';
+import { checkSchema, DEFAULT_SCHEMA, kitTables, type Table } from './tables.ts';
 import { PLAIN_QUERY } from './types.ts';
 import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 
@@ -47,15 +47,15 @@ export interface PostgresOptions<O> extends DatabaseOptions {
    */
   readonly orm?: O | undefined;
   /**
-   * Schema of the kit's tables, which `start()` creates if it is missing. Tools such as
-   * `drizzle-kit push` and `prisma migrate` leave the tables alone there. Default: the tables stay
-   * where the `search_path` finds them at the start, and new ones go to its first schema.
+   * Schema of the kit's tables, which `start()` creates if it is missing. By default, existing
+   * tables stay where the `search_path` finds them, and otherwise they are in the schema `kvorum`,
+   * which tools such as `drizzle-kit push` and `prisma db push` leave alone. A pool whose
+   * `search_path` begins with another schema than `public` needs this option for new tables.
    *
    * If the tables are elsewhere, `start()` fails with ERR_CONFIG, and prints statements that move
-   * them: stop all instances before you run these. The `kvorum` command does not know this option,
-   * so give it the schema as the `search_path`: use `PGOPTIONS='-c search_path=kvorum' psql` for
-   * the output of `kvorum kit tables`, and `?options=-csearch_path=kvorum` in the URL for `kvorum
-   * cells move`. Your own fences still use the table `kvorum_fence` on your `search_path`.
+   * them: stop all instances before you run these. Give the schema to `kvorum kit tables` as
+   * `--schema`, and to `kvorum cells move` as `?options=-csearch_path=NAME` in the URL. Your own
+   * fences use the table `kvorum_fence` on your `search_path`, which you create yourself.
    */
   readonly schema?: string | undefined;
 }
@@ -69,9 +69,13 @@ const IDLE_IN_TRANSACTION = '25P03';
 const INSUFFICIENT_PRIVILEGE = '42501';
 /**
  * SQLSTATE: connection errors, insufficient resources, shutdown and start; a server that has become
- * a replica.
+ * a replica. With 53400, only one statement has exceeded a limit such as `temp_file_limit`.
  */
-const UNAVAILABLE = /^(?:08|53|57P0|25006)/u;
+const UNAVAILABLE = /^(?:08|53(?!400)|57P0|25006)/u;
+/** SQLSTATE of a wrong number of parameters. PgBouncer uses it for all errors of its own. */
+const PROTOCOL_VIOLATION = '08P01';
+/** SQLSTATE of a write on a replica. The connection stays there, even if its host name moves on. */
+const READ_ONLY = '25006';
 /** SQLSTATE of the server. Five-letter codes of Node.js, such as EPIPE, are none. */
 const SQLSTATE = /^(?!E[A-Z]{4})[0-9A-Z]{5}$/u;
 /**
@@ -136,13 +140,13 @@ export function postgres<O extends Orm | undefined = undefined>(
   }
   checkOptions('postgres', options, { environment: true, orm: true, schema: true });
   const { orm, schema, environment = REAL_ENVIRONMENT } = options;
-  if (schema !== undefined && (typeof schema !== 'string' || schema === '')) {
-    throw invalidOption('schema', `must be the name of a schema, such as 'kvorum', not ${JSON.stringify(schema)}`);
-  }
+  if (schema !== undefined) checkSchema(schema);
   if (orm !== undefined) checkOrm(orm, pool);
   const database: Database = new PostgresDatabase(pool, environment, orm, new TableLocations(schema));
   return database as Database<TransactionOf<O>>;
 }
+
+type Session = Pick<PostgresConnection, 'query'>;
 
 /** A statement of the kit was refused, perhaps because the function has taken another role. */
 class RoleRefusal extends Error {}
@@ -181,20 +185,27 @@ class PostgresDatabase implements Database {
     } catch (error) {
       if (codeOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
       // Fails again unless only optional tables are missing. Their users report that.
-      await this.#create(tables.filter(({ isOptional }) => isOptional !== true));
+      await this.#create(tables.filter(({ isOptional }) => isOptional !== true)).catch((cause: unknown) => {
+        throw codeOf(cause) === INSUFFICIENT_PRIVILEGE && this.#locations.isDefault ? missingRight(cause) : cause;
+      });
     }
   }
 
   async #create(tables: readonly Table[]): Promise<void> {
-    await this.transaction(async (sql) => {
-      const isComplete = (await this.#locations.find(sql, tables)).length === 0;
+    const isComplete = await this.transaction(async (sql) => {
+      const isFound = await this.#locations.find(sql, tables);
       // After a statement, as with `once`: an ORM that sets its own isolation level then fails.
       await this.withOrm?.(sql, () => Promise.resolve());
-      // A service whose user may not create tables needs a migration, and then starts.
-      if (isComplete) return;
-      await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
-      await this.#locations.create(sql, await this.#locations.find(sql, tables));
+      return isFound;
     });
+    // A service whose user may not create tables needs a migration, and then starts.
+    if (isComplete) return;
+    const create = async (sql: Sql): Promise<void> => {
+      await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
+      await this.#locations.create(sql, tables);
+    };
+    // A snapshot from before the lock would hide the tables that another instance has just created.
+    await this.transaction(create, { isolation: 'read committed' });
   }
 
   async query<Row = Record<string, unknown>>(
@@ -261,12 +272,19 @@ class PostgresDatabase implements Database {
       this.#noted(() => this.#connect(pool, onError));
     const connection = await (options.isUrgent === true ? this.#spare.use(connect) : connect(this.#pool));
     let isUsable = false;
+    let isReadOnly = false;
+    // The function of the transaction may catch the error, or wrap it.
+    const query: Session['query'] = (text, values) =>
+      connection.query(text, values).catch((error: unknown) => {
+        isReadOnly ||= codeOf(error) === READ_ONLY;
+        throw error;
+      });
     try {
-      const result = await this.#run(connection, work, options);
-      isUsable = true;
+      const result = await this.#run({ query }, work, options);
+      isUsable = !isReadOnly;
       return result;
     } catch (error) {
-      isUsable = await rolledBack(connection);
+      isUsable = (await rolledBack(connection)) && !isReadOnly;
       throw codeOf(lost) === IDLE_IN_TRANSACTION ? idleTransaction(lost) : error;
     } finally {
       connection.release(!isUsable);
@@ -290,11 +308,7 @@ class PostgresDatabase implements Database {
     });
   }
 
-  async #run<T>(
-    connection: PostgresConnection,
-    work: (sql: Sql) => Promise<T>,
-    { shard, isolation }: BeginOptions,
-  ): Promise<T> {
+  async #run<T>(connection: Session, work: (sql: Sql) => Promise<T>, { shard, isolation }: BeginOptions): Promise<T> {
     await this.#noted(async () => {
       await connection.query(`begin${isolation === undefined ? '' : ` isolation level ${isolation}`}; ${LIMITS}`);
       if (shard !== undefined) await checkFence(this.#qualified(connection), shard);
@@ -337,10 +351,7 @@ class PostgresDatabase implements Database {
    * Sends a statement of the kit that follows statements of the user, with the role of the pool.
    * The role of the user then holds again, since deferred triggers run with it at the commit.
    */
-  async #afterUser(
-    connection: PostgresConnection,
-    own: () => Promise<QueryResult<unknown>>,
-  ): Promise<QueryResult<unknown>> {
+  async #afterUser(connection: Session, own: () => Promise<QueryResult<unknown>>): Promise<QueryResult<unknown>> {
     let first: QueryResult<unknown> | null = null;
     if (!this.#hasRoles) {
       first = await own().catch((error: unknown) => {
@@ -359,6 +370,13 @@ class PostgresDatabase implements Database {
   }
 }
 
+function missingRight(cause: unknown): KvorumError {
+  const message =
+    `cannot create the tables of the kit in the schema ${DEFAULT_SCHEMA}: ${messageOf(cause)}. Let the user create ` +
+    'that schema, or apply the output of `kvorum kit tables postgres`, or name another schema with the option schema';
+  return new KvorumError('ERR_CONFIG', message, { cause, details: { option: 'schema' } });
+}
+
 function backgroundShareOf(pool: PostgresPool): Bulkhead {
   const max = Number(pool.options?.max);
   const limit = Math.max(1, Math.floor((max >= 1 ? max : POOL_SIZE) * BACKGROUND_SHARE));
@@ -368,7 +386,7 @@ function backgroundShareOf(pool: PostgresPool): Bulkhead {
 }
 
 /** Sets the role for the rest of the transaction, and returns the earlier one. */
-async function changeRole(connection: PostgresConnection, role: string): Promise<string> {
+async function changeRole(connection: Session, role: string): Promise<string> {
   const { rows } = await connection.query("select current_setting('role') as role, set_config('role', $1, true)", [
     role,
   ]);
@@ -377,7 +395,7 @@ async function changeRole(connection: PostgresConnection, role: string): Promise
 
 /** Sends a text of a transaction. See `OrmSql` for `config`. */
 async function send(
-  connection: PostgresConnection,
+  connection: Session,
   text: string,
   values: readonly unknown[],
   config: object = PLAIN_QUERY,
@@ -388,7 +406,7 @@ async function send(
   return (await connection.query({ ...config, text } as unknown as string, parameters)) as QueryResult<unknown>;
 }
 
-async function commit(connection: PostgresConnection): Promise<void> {
+async function commit(connection: Session): Promise<void> {
   let command: string;
   try {
     ({ command } = await connection.query('commit'));
@@ -408,7 +426,7 @@ async function commit(connection: PostgresConnection): Promise<void> {
  * Whether the server has refused the commit, for example because of a deferred constraint. SQLSTATE
  * decides: the server translates the message and the severity.
  */
-async function isRefusedCommit(error: unknown, connection: PostgresConnection): Promise<boolean> {
+async function isRefusedCommit(error: unknown, connection: Session): Promise<boolean> {
   const code = codeOf(error);
   if (!SQLSTATE.test(code) || OUTCOME_OPEN.test(code)) return false;
   // A server that fails may have written the commit. It then ends the session.
@@ -416,7 +434,7 @@ async function isRefusedCommit(error: unknown, connection: PostgresConnection): 
 }
 
 /** Returns whether the connection can be used again. */
-async function rolledBack(connection: PostgresConnection): Promise<boolean> {
+async function rolledBack(connection: Session): Promise<boolean> {
   try {
     await connection.query('rollback');
     return true;
@@ -437,6 +455,8 @@ function isOutage(error: unknown): error is object {
   if (KvorumError.is(error)) return error.code === 'ERR_UNAVAILABLE';
   const code = codeOf(error);
   if (code === '') return error instanceof Error && LOST.test(error.message);
+  // Only PostgreSQL itself names the routine that has failed.
+  if (code === PROTOCOL_VIOLATION) return (error as { readonly routine?: unknown }).routine === undefined;
   return UNAVAILABLE.test(code) || NETWORK.test(code);
 }
 

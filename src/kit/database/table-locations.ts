@@ -2,89 +2,146 @@
  * TableLocations knows where the tables of the kit are in PostgreSQL, and which role uses them.
  * Both are read at the start, since the function of a transaction may change its `search_path` and
  * role.
+ *
+ * Invariant: all instances of a service use one set of tables. A second set would lack the outbox
+ * and the idempotency keys of the first, so the kit refuses to start if it cannot tell which set is
+ * meant. See ADR 0105.
  */
 import { KvorumError } from '../../errors.ts';
-import { FENCE_TABLE, kitTables, type Table } from './tables.ts';
+import { DEFAULT_SCHEMA, FENCE_TABLE, kitTables, quotedName, RESERVE_NAME, type Table } from './tables.ts';
 import type { Sql } from './types.ts';
 
-const NAMES = kitTables('postgres').map(({ name }) => name);
+const TABLES = kitTables('postgres');
+const NAMES = TABLES.map(({ name }) => name);
+/** The locks of a program have fences without the kit, and another service may be a release ahead. */
+const NEEDED = TABLES.flatMap(({ name, isOptional }) => (name === FENCE_TABLE || isOptional ? [] : name));
 /** A string, or a table of the kit where a statement reads or changes it. */
 const USE = new RegExp(String.raw`'[^']*'|\b((?:from|into|join|update|using)\s+)(${NAMES.join('|')})(?![\w.$])`, 'gu');
-/** Looks for the tables `$2` behind the prefix `$1`. With an empty one, the search path decides. */
-const FIND = `select name, current_setting('role') as role,
-  (select relnamespace::regnamespace::text from pg_class where oid = to_regclass($1 || name)) as schema
-  from unnest($2::text[]) as name`;
+const SESSION = `select current_setting('role') as role, current_schema()::text as first,
+  to_regtype('kit_outbox') is null and has_schema_privilege(current_schema(), 'create') as free`;
+/**
+ * Lists the tables `$1` in the schemas `$2` and on the search path, in the order of that path.
+ * Unlike `to_regclass`, it sees what another instance has committed during this transaction.
+ */
+const FIND = `select relname::text as name, nspname::text as schema,
+  nspname = any(current_schemas(false)) as visible
+  from pg_class join pg_namespace on pg_namespace.oid = relnamespace
+  where relname = any($1::name[]) and (nspname = any($2::name[]) or nspname = any(current_schemas(false)))
+  order by array_position(current_schemas(false), nspname)`;
 
-interface FoundRow {
-  readonly name: string;
+interface Session {
   readonly role: string;
-  /** Quoted if necessary. Null if the table is missing. */
-  readonly schema: string | null;
+  /** First schema of the search path that exists. */
+  readonly first: string | null;
+  /** The role could create a table `kit_outbox` on the search path. */
+  readonly free: boolean | null;
+}
+
+interface FoundTable {
+  readonly name: string;
+  readonly schema: string;
+  /** The schema is on the search path. */
+  readonly visible: boolean;
 }
 
 export class TableLocations {
   /** Role of the pool's sessions. `none` stands for the user who has logged in. */
   role = 'none';
-  /** The option `schema`, quoted. */
-  readonly #schema: string | undefined;
-  /** Schema of each table. Without the option, the tables may be in several schemas of the path. */
-  readonly #found = new Map<string, string>();
+  readonly #option: string | undefined;
+  /** Schema of all tables. Undefined if they are on the search path, perhaps in several schemas. */
+  #schema: string | undefined;
+  #found: readonly FoundTable[] = [];
+  /** `RESERVE_NAME` has work to do. */
+  #needsReservation = false;
 
   constructor(schema: string | undefined) {
-    this.#schema = schema === undefined ? undefined : `"${schema.replaceAll('"', '""')}"`;
+    this.#option = schema;
+    this.#schema = schema;
+  }
+
+  /** The tables are in the schema `kvorum`, or belong there, although no option says so. */
+  get isDefault(): boolean {
+    return this.#option === undefined && this.#schema !== undefined;
   }
 
   /** Returns a statement with the schema before each table of the kit. */
   qualify(text: string): string {
     return text.replaceAll(USE, (match, word?: string, name?: string) => {
-      const schema = name === undefined ? undefined : (this.#schema ?? this.#found.get(name));
-      return schema === undefined ? match : `${word}${schema}.${name}`;
+      const schema = name === undefined ? undefined : (this.#schema ?? this.#locate(name)?.schema);
+      return schema === undefined ? match : `${word}${quotedName(schema)}.${name}`;
     });
   }
 
-  /** Notes the schemas of the tables, and returns the missing tables. */
-  async find(sql: Sql, tables: readonly Table[]): Promise<readonly Table[]> {
-    const missing = new Set<string>();
-    for (const { name, role, schema } of await search(sql, this.#schema, tables)) {
-      this.role = role;
-      if (schema === null) missing.add(name);
-      else this.#found.set(name, schema);
-    }
-    return tables.filter(({ name }) => missing.has(name));
+  /** Finds the tables. Resolves with false if `create` has work to do. */
+  async find(sql: Sql, tables: readonly Table[]): Promise<boolean> {
+    const session = (await sql.query<Session>(SESSION)).rows[0]!;
+    const schemas = [DEFAULT_SCHEMA, this.#option ?? DEFAULT_SCHEMA];
+    this.#found = (await sql.query<FoundTable>(FIND, [NAMES, schemas])).rows;
+    this.role = session.role;
+    this.#schema = this.#option ?? chosenSchema(this.#found, session);
+    this.#needsReservation = this.isDefault && session.first === 'public' && session.free === true;
+    return !this.#needsReservation && tables.every(({ name }) => this.#locate(name) !== undefined);
   }
 
-  /** Creates missing tables. `sql` must be a transaction. */
-  async create(sql: Sql, missing: readonly Table[]): Promise<void> {
-    const schema = this.#schema;
-    if (schema !== undefined) {
-      await refuseSecondSet(sql, schema, missing);
+  /** Creates missing tables. `sql` must be a transaction that excludes other callers. */
+  async create(sql: Sql, tables: readonly Table[]): Promise<void> {
+    if (await this.find(sql, tables)) return;
+    const missing = tables.filter(({ name }) => this.#locate(name) === undefined);
+    if (this.#option !== undefined) refuseSecondSet(this.#found, this.#option, missing);
+    if (this.#needsReservation) await sql.query(`do $$ begin ${RESERVE_NAME} end $$`);
+    if (this.#schema !== undefined) {
       // `if not exists` would need the right to create schemas, also for one that exists.
-      const { rowCount } = await sql.query('select 1 where to_regnamespace($1) is null', [schema]);
-      if (rowCount > 0) await sql.query(`create schema ${schema}`);
-      await sql.query(`set local search_path = ${schema}`);
+      const { rowCount } = await sql.query('select 1 from pg_namespace where nspname = $1', [this.#schema]);
+      if (rowCount === 0) await sql.query(`create schema ${quotedName(this.#schema)}`);
+      await sql.query(`set local search_path = ${quotedName(this.#schema)}`);
     }
     for (const { statements } of missing) for (const statement of statements) await sql.query(statement);
-    await this.find(sql, missing);
+    if (this.#schema === undefined) await this.find(sql, tables);
+  }
+
+  #locate(table: string): FoundTable | undefined {
+    const wanted = this.#schema;
+    return this.#found.find(({ name, schema, visible }) => name === table && (wanted ? schema === wanted : visible));
   }
 }
 
-async function search(sql: Sql, schema: string | undefined, tables: readonly Table[]): Promise<readonly FoundRow[]> {
-  const names = tables.map(({ name }) => name);
-  return (await sql.query<FoundRow>(FIND, [schema === undefined ? '' : `${schema}.`, names])).rows;
+/** Returns the schema of a service without the option, or undefined for the search path. */
+function chosenSchema(found: readonly FoundTable[], { first }: Session): string | undefined {
+  const sets = found.filter(({ name }) => NEEDED.includes(name));
+  const onPath = sets.find(({ visible }) => visible);
+  if (onPath === undefined) {
+    if (first === null || first === 'public' || first === DEFAULT_SCHEMA) return DEFAULT_SCHEMA;
+    // Such paths keep tenants or tests apart, which would share the schema `kvorum`.
+    throw refusal(
+      `the search path begins with the schema ${first}, and has no tables of the kit. Name their schema with the ` +
+        `option schema, for example '${first}_kvorum'. Deployments of one service must not share it`,
+    );
+  }
+  // A path that avoids `public` names its set clearly.
+  const isAmbiguous = onPath.schema === 'public' && sets.some(({ schema }) => schema === DEFAULT_SCHEMA);
+  if (!isAmbiguous) return undefined;
+  throw refusal(
+    `the schemas public and ${DEFAULT_SCHEMA} both have tables of the kit. Name those of this service with the option ` +
+      'schema. If it has used both, stop it, and merge their rows first',
+  );
 }
 
-/** New tables would lack the outbox and the positions that the service has had so far. */
-async function refuseSecondSet(sql: Sql, schema: string, missing: readonly Table[]): Promise<void> {
-  const earlier = (await search(sql, undefined, missing)).filter((row) => row.schema !== null);
-  // The locks of a program have fences without the kit, and another service may be a release ahead.
-  const needed = missing.filter(({ name, isOptional }) => name !== FENCE_TABLE && isOptional !== true);
-  if (!earlier.some(({ name }) => needed.some((table) => table.name === name))) return;
-  const moves = earlier.map((row) => `alter table ${row.schema}.${row.name} set schema ${schema};`);
-  throw new KvorumError(
-    'ERR_CONFIG',
-    `the tables of the kit are not in the schema ${schema}, but on the search path. Stop the service and move ` +
-      `them: create schema if not exists ${schema}; ${moves.join(' ')} If they belong to another service, ` +
-      'create new ones in the schema with the statements of `kvorum kit tables`',
-    { details: { option: 'schema' } },
+function refuseSecondSet(found: readonly FoundTable[], schema: string, missing: readonly Table[]): void {
+  const earlier = missing.flatMap((table) => found.find(({ name }) => name === table.name) ?? []);
+  if (!earlier.some(({ name }) => NEEDED.includes(name))) return;
+  const target = quotedName(schema);
+  const statements = [
+    `create schema if not exists ${target};`,
+    ...(earlier.some(({ visible }) => !visible) ? [`drop domain if exists ${target}.kit_outbox;`] : []),
+    ...earlier.map((table) => `alter table ${quotedName(table.schema)}.${table.name} set schema ${target};`),
+  ];
+  throw refusal(
+    `the tables of the kit are not in the schema ${target}, but in ${earlier.at(-1)!.schema}. Stop the service and ` +
+      `move them: ${statements.join(' ')} If they belong to another service, create new ones with the statements ` +
+      `of \`kvorum kit tables postgres --schema ${schema}\``,
   );
+}
+
+function refusal(message: string): KvorumError {
+  return new KvorumError('ERR_CONFIG', message, { details: { option: 'schema' } });
 }

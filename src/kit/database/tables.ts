@@ -1,5 +1,7 @@
 /** Tables of the kit in the database of a service. */
 import { FENCE_SQL } from '../../client/index.ts';
+import { invalidOption } from '../../errors.ts';
+import { checkOptions } from '../options.ts';
 import type { Database } from './types.ts';
 
 export interface Table {
@@ -10,6 +12,19 @@ export interface Table {
 }
 
 export const FENCE_TABLE = 'kvorum_fence';
+/** Schema of new tables on PostgreSQL. Tools such as `drizzle-kit push` drop those in `public`. */
+export const DEFAULT_SCHEMA = 'kvorum';
+
+/**
+ * PL/pgSQL that makes the start of 0.10.0 fail, which would create a second set of tables on the
+ * search path. No table can have the name of a type, and the tools that drop unknown tables leave
+ * a domain alone.
+ */
+export const RESERVE_NAME = `if current_schema() = 'public' and to_regtype('kit_outbox') is null
+    and has_schema_privilege(current_schema(), 'create') then
+  create domain kit_outbox as text;
+  comment on domain kit_outbox is 'Keeps Kvorum from creating tables here. They are in the schema ${DEFAULT_SCHEMA}.';
+end if;`;
 
 /**
  * Column `id` of kit_outbox. It must count up by one sequence, since events are published in the
@@ -103,12 +118,57 @@ export function kitTables(dialect: Database['dialect']): readonly Table[] {
 }
 
 /**
- * Statements that create the tables of the kit, for a migration. `service.start()` creates missing
- * tables itself, if its database user may do so.
+ * Statements that create the missing tables of the kit, for a migration. `service.start()` creates
+ * them itself, if its database user may do so.
+ *
+ * For PostgreSQL, this is one `do` block. Give it the `schema` that `postgres` gets. By default, it
+ * uses the schema `kvorum`, unless the search path has the kit's tables already, or begins with
+ * another schema than `public`.
  *
  * @example
  * for (const statement of kitTableStatements('postgres')) await pool.query(statement);
  */
-export function kitTableStatements(dialect: Database['dialect']): readonly string[] {
-  return kitTables(dialect).flatMap(({ statements }) => statements);
+export function kitTableStatements(
+  dialect: Database['dialect'],
+  options: { readonly schema?: string | undefined } = {},
+): readonly string[] {
+  checkOptions('kitTableStatements', options, { schema: true });
+  const { schema } = options;
+  const statements = kitTables(dialect).flatMap((table) => table.statements);
+  if (dialect === 'sqlite') {
+    if (schema !== undefined) throw invalidOption('schema', 'exists only on PostgreSQL: leave it out');
+    return statements;
+  }
+  const choice =
+    schema === undefined
+      ? `if to_regclass('kit_outbox') is null and coalesce(current_schema(), 'public') = 'public' then
+${RESERVE_NAME}
+${entering(DEFAULT_SCHEMA)}
+end if;`
+      : entering(checkSchema(schema));
+  const block = `do $kvorum$
+declare former_path text := current_setting('search_path');
+begin
+${choice}
+${statements.join(';\n')};
+perform set_config('search_path', former_path, true);
+end $kvorum$`;
+  return [block];
+}
+
+/** Returns PL/pgSQL that creates a schema, and makes it the search path. */
+function entering(schema: string): string {
+  const name = quotedName(schema);
+  // `if not exists` would need the right to create schemas, also for one that exists.
+  return `if to_regnamespace('${name.replaceAll("'", "''")}') is null then create schema ${name}; end if;
+set local search_path = ${name};`;
+}
+
+export function checkSchema(schema: unknown): string {
+  if (typeof schema === 'string' && schema !== '') return schema;
+  throw invalidOption('schema', `must be the name of a schema, such as 'kvorum', not ${JSON.stringify(schema)}`);
+}
+
+export function quotedName(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`;
 }

@@ -151,7 +151,7 @@ export async function raceOnServers(race: Race, code: string, node: EmbeddedNode
   }));
   try {
     await pool.query(
-      `drop schema public cascade; create schema public; ${clientExports.FENCE_SQL.table}; ${race.tables ?? ''}`,
+      `drop schema if exists public, kvorum cascade; create schema public; ${clientExports.FENCE_SQL.table}; ${race.tables ?? ''}`,
     );
     const names = callers.map(({ port, client, app }, caller) => ({
       ...common,

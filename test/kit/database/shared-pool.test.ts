@@ -9,13 +9,14 @@ import { kitEnvironment, simService } from '../sim.ts';
 
 const INVALID = { code: 'ERR_INVALID_ARGUMENT' };
 
-/** Returns a pool that answers each statement with no rows, and the statements that it has got. */
+/** Returns a pool that has no tables, and the statements that it has got. */
 function recordingPool(): readonly [PostgresPool, unknown[]] {
   const sent: unknown[] = [];
   const query = (text: unknown): ReturnType<PostgresPool['query']> => {
     sent.push(typeof text === 'string' ? text.replace(/; set local .*/u, '') : text);
     if (text === 'deadlock') return Promise.reject(Object.assign(new Error('deadlock'), { code: '40P01' }));
-    return Promise.resolve({ rows: [], rowCount: 0, command: 'COMMIT' });
+    const rows = String(text).includes('current_schema()') ? [{ role: 'none', first: 'public' }] : [];
+    return Promise.resolve({ rows, rowCount: 0, command: 'COMMIT' });
   };
   const emitter = { on: () => undefined, off: () => undefined, listenerCount: () => 1 };
   const connection = { ...emitter, query, release: () => undefined };

@@ -5,14 +5,20 @@ import { expect, onTestFinished, test } from 'vitest';
 import * as z from 'zod';
 
 import type { KvorumError } from '../../../src/errors.ts';
+import { kitTables } from '../../../src/kit/database/tables.ts';
 import { kitTableStatements, postgres, topic } from '../../../src/kit/index.ts';
 import type { Transaction } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
+import { needs } from '../../support/needs.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../../support/processes/released-version.ts';
+import { releasedKit } from '../flow/generated/released-kit.ts';
 import { simService } from '../sim.ts';
 import { orderEvents } from '../topic/sqlite-subscriber.ts';
 
 const TABLES = "select schemaname || '.' || tablename as name from pg_tables where tablename ~ '^(kit|kvorum)_'";
+/** Creates the tables on the search path. */
+const STATEMENTS = kitTables('postgres').flatMap(({ statements }) => statements);
 
 /** Row of a handler, with the setting and the number of locks that it has found. */
 interface Visit {
@@ -100,7 +106,7 @@ export function tenantSuite(url: () => string): void {
         [],
       );
       const places = (await pool.query<{ name: string }>(TABLES)).rows.map(({ name }) => name.split('.')[0]);
-      expect(new Set(places)).toEqual(new Set(['decoy', schema ?? 'public']));
+      expect(new Set(places)).toEqual(new Set(['decoy', schema ?? 'kvorum']));
       expect(errors.map(String).filter((error) => !error.includes('refused'))).toEqual([]);
     },
   );
@@ -157,18 +163,19 @@ export function tenantSuite(url: () => string): void {
 
   test('a result is stored although row-level security hides its row from the role of the function', async () => {
     const pool = await newPool(`create role visitor; ${kitTableStatements('postgres').join(';')};
-      grant all on kit_done to visitor; alter table kit_done enable row level security`);
+      grant usage on schema kvorum to visitor; grant all on kvorum.kit_done to visitor;
+      alter table kvorum.kit_done enable row level security`);
     const { shop, run } = await newShop(pool);
     await run(shop.start());
     const place = (tx: Transaction): Promise<number> => tx.query('set local role visitor').then(() => 7);
     for (let i = 0; i < 2; i++) expect(await run(shop.tx(place, { once: 'a' }))).toBe(7);
     // The statements of the function itself get no further rights.
-    const read = (tx: Transaction) => place(tx).then(() => tx.query('select * from kit_done'));
+    const read = (tx: Transaction) => place(tx).then(() => tx.query('select * from kvorum.kit_done'));
     expect((await run(shop.tx(read))).rows).toEqual([]);
   });
 
   test('tables of an earlier release are used where the search path finds them', async () => {
-    const old = kitTableStatements('postgres').filter((statement) => !statement.includes('kit_runs'));
+    const old = STATEMENTS.filter((statement) => !statement.includes('kit_runs'));
     const pool = await newPool(`${old.join(';')}; create schema first`, { options: '-c search_path=first,public' });
     await pool.query("insert into kit_done values ('shop', 'a', null, 0)");
     const database = postgres(pool);
@@ -182,9 +189,7 @@ export function tenantSuite(url: () => string): void {
   });
 
   test('the option schema leaves no tables behind, and its error says how to move them', async () => {
-    const pool = await newPool(
-      `${kitTableStatements('postgres').join(';')}; insert into kit_done values ('', '', '', 0)`,
-    );
+    const pool = await newPool(`${STATEMENTS.join(';')}; insert into kit_done values ('', '', '', 0)`);
     const database = postgres(pool, { schema: 'kvorum' });
     const error = (await database.createTables().catch((caught: unknown) => caught)) as Error;
     expect(error).toMatchObject({ code: 'ERR_CONFIG', details: { option: 'schema' } });
@@ -193,6 +198,82 @@ export function tenantSuite(url: () => string): void {
     expect((await database.query('select * from kit_done')).rowCount).toBe(1);
     expect((await pool.query(`${TABLES} and schemaname = 'public'`)).rows).toEqual([]);
     expect(() => postgres(pool, { schema: '' })).toThrow('schema must be the name of a schema');
+  });
+
+  const schemasOf = async (pool: pg.Pool): Promise<string[]> => [
+    ...new Set((await pool.query<{ name: string }>(TABLES)).rows.map(({ name }) => name.split('.')[0]!)),
+  ];
+
+  test.each([
+    ['an empty database', 'select 1', undefined, 'kvorum'],
+    ['the tables of 0.10.0', STATEMENTS.slice(0, -1).join(';'), undefined, 'public'],
+    ['the option schema', 'select 1', 'public', 'public'],
+    ['an unusual schema', 'select 1', "Ann's", "Ann's"],
+  ])('with %s, the start and the migration agree on one set of tables', async (_, setup, schema, expected) => {
+    for (const isMigrated of [false, true]) {
+      const pool = await newPool(setup, { max: 1 });
+      const migrate = (): Promise<unknown> => pool.query(kitTableStatements('postgres', { schema }).join(';'));
+      if (isMigrated) await migrate();
+      await postgres(pool, { schema }).createTables();
+      await migrate();
+      expect(await schemasOf(pool)).toEqual([expected]);
+      expect((await pool.query(TABLES)).rowCount).toBe(kitTables('postgres').length);
+      expect((await pool.query('select current_schema()::text')).rows).toEqual([{ current_schema: 'public' }]);
+    }
+  });
+
+  test('instances that start at once create one set of tables, even if they read from snapshots', async () => {
+    const pool = await newPool('select 1', { options: '-c default_transaction_isolation=serializable' });
+    await Promise.all(Array.from({ length: 8 }, () => postgres(pool).createTables()));
+    expect(await schemasOf(pool)).toEqual(['kvorum']);
+  });
+
+  test('the start is refused if it cannot tell which tables are meant', async () => {
+    const refused = { code: 'ERR_CONFIG', details: { option: 'schema' } };
+    const twice = await newPool(`${STATEMENTS.join(';')}; ${kitTableStatements('postgres', { schema: 'kvorum' })[0]}`);
+    await expect(postgres(twice).createTables()).rejects.toMatchObject(refused);
+    await postgres(twice, { schema: 'public' }).createTables();
+    const tenant = await newPool('create schema tenant', { options: '-c search_path=tenant' });
+    await expect(postgres(tenant).createTables()).rejects.toMatchObject(refused);
+    expect(await schemasOf(tenant)).toEqual([]);
+  });
+
+  test('the tables leave the schema kvorum only by the statements of the error', async () => {
+    const pool = await newPool('select 1');
+    await postgres(pool).createTables();
+    const database = postgres(pool, { schema: 'public' });
+    const error = (await database.createTables().catch((caught: unknown) => caught)) as Error;
+    await pool.query(/create schema .*;/u.exec(error.message)![0]);
+    await database.createTables();
+    expect(await schemasOf(pool)).toEqual(['public']);
+  });
+
+  test('a user who may not create the schema kvorum does not start, and gets no tables in public', async () => {
+    const admin = await newPool('create role builder login; grant create on schema public to builder');
+    const url = Object.assign(new URL(admin.options.connectionString!), { username: 'builder' });
+    const pool = new pg.Pool({ connectionString: url.href });
+    onTestFinished(() => pool.end());
+    await expect(postgres(pool).createTables()).rejects.toThrow('cannot create the tables of the kit in the schema');
+    expect(await schemasOf(admin)).toEqual([]);
+    await admin.query('create schema kvorum authorization builder');
+    await postgres(pool).createTables();
+    expect(await schemasOf(admin)).toEqual(['kvorum']);
+  });
+
+  test('the last release never creates a second set of tables', needs(history(LAST_RELEASE.commit)), async () => {
+    const released = releasedVersion(LAST_RELEASE.commit);
+    onTestFinished(() => released.remove());
+    const old = await releasedKit(released);
+    for (const first of ['old', 'new', 'neither']) {
+      const pool = await newPool('select 1');
+      const [startOld, startNew] = [() => old.postgres(pool).createTables(), () => postgres(pool).createTables()];
+      if (first !== 'neither') await (first === 'old' ? startOld() : startNew());
+      const [{ status }] = await Promise.allSettled([startOld(), startNew()]);
+      await startNew();
+      expect(await schemasOf(pool)).toEqual([status === 'fulfilled' ? 'public' : 'kvorum']);
+      if (first !== 'neither') expect(status).toBe(first === 'old' ? 'fulfilled' : 'rejected');
+      if (status === 'rejected') await old.postgres(pool, { schema: 'kvorum' }).createTables();
+    }
   });
 }
 

@@ -29,7 +29,7 @@ const EMPLOYEES = Array.from({ length: 500 }, (_, i) => `june/${i}`);
 const MONTHS = 3;
 const PHASE_MS = 180_000;
 const SLOW_COPIES = `create function slow() returns trigger language plpgsql as 'begin perform pg_sleep(1.2); return null; end';
-  create trigger slow before insert on kit_journals for each statement execute function slow()`;
+  create trigger slow before insert on kvorum.kit_journals for each statement execute function slow()`;
 
 interface Drill {
   /**
@@ -149,7 +149,7 @@ async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): P
     await until(isReplaced, { what: 'PostgreSQL answers again', pollMs: 200, timeoutMs: PHASE_MS });
   };
   const isCopied = async (): Promise<boolean> => {
-    const checked = `select 1 from kit_done where key = 'pulse:0' and result like $1 || ' %'`;
+    const checked = `select 1 from kvorum.kit_done where key = 'pulse:0' and result like $1 || ' %'`;
     if ((await pool.query(checked, [await startOfServer()])).rows.length === 0) return false;
     const metrics = workers.map((worker) => (worker.send('metrics'), once(worker, 'message')));
     return (await Promise.all(metrics)).every(([text]) => /^kvorum_kit_uncopied_runs\S* 0$/mu.test(String(text)));
@@ -204,7 +204,7 @@ async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): P
     first!.start();
     await first!.ready();
   }
-  if (isSlow) await pool.query('drop trigger slow on kit_journals');
+  if (isSlow) await pool.query('drop trigger slow on kvorum.kit_journals');
   const failedAt = performance.now();
   startWorker();
   for (const node of restores ? others : []) {
@@ -231,7 +231,7 @@ async function prove({ database, restores, isSlow, keepRuns = '30d' }: Drill): P
 
   const payments = [...booked('month'), ...booked('wage')];
   const [expected, paid] = [MONTHS * CUSTOMERS.length + EMPLOYEES.length, new Set(payments).size];
-  const left = (await pool.query('select 1 from kit_journals')).rows.length;
+  const left = (await pool.query('select 1 from kvorum.kit_journals')).rows.length;
   console.log(
     `${paid} of ${expected} payments are booked, ${payments.length - paid} of them twice; ` +
       `the payroll has booked ${booked('report').join(', ')}; ${left} rows of copies are left`,

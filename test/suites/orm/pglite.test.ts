@@ -20,7 +20,8 @@ beforeAll(async () => {
 
 afterAll(() => pglite.close());
 
-const reset = (): Promise<unknown> => pglite.exec(`drop schema public cascade; create schema public; ${TABLE}`);
+const reset = (): Promise<unknown> =>
+  pglite.exec(`drop schema if exists public, kvorum cascade; create schema public; ${TABLE}`);
 
 /** Places an order. Request, flow and handler each insert a row, which fails if it is repeated. */
 async function placeOrder(cluster: SimCluster, open: OrmOpener, once: string | undefined): Promise<void> {

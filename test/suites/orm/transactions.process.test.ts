@@ -127,7 +127,7 @@ describe('PostgreSQL', needs('postgres'), () => {
       (await admin.query<Order>('select total from orders where id = $1', [id])).rows[0]?.total;
     const stored = async (id: string): Promise<typeof WHOLE> => ({
       rows: Number((await totalOf(id)) !== undefined),
-      sent: (await admin.query('select 1 from kit_outbox where body like $1', [`%"${id}"%`])).rows.length,
+      sent: (await admin.query('select 1 from kvorum.kit_outbox where body like $1', [`%"${id}"%`])).rows.length,
     });
 
     test('a row, an event and a start are committed together, and reach the flow and the handler', async () => {
