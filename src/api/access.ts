@@ -132,6 +132,12 @@ export function accessOf(node: object): NodeAccess | null {
   return 'access' in node ? (node.access as NodeAccess) : null;
 }
 
+/** Adds the clock of the cluster to a response. A node caches the response without it. */
+export function withClock<Info extends object>(node: object, info: Info): Info {
+  const clockMs = accessOf(node)?.now() ?? null;
+  return clockMs === null ? info : { ...info, clockMs: Math.round(clockMs) };
+}
+
 /** Rules for agents, as a member has last told them to an agent. */
 export interface AgentRules {
   /** Returns ERR_FORBIDDEN, or null if no known rule refuses this. */

@@ -447,6 +447,11 @@ export interface ClusterInfo {
   readonly featureLevel?: number;
   /** Begin of the leadership, milliseconds since the epoch; null without a leader. */
   readonly leaderSinceMs?: number | null;
+  /**
+   * Clock of the cluster at the time of the response, in milliseconds since the epoch. Only a
+   * client gets it, from a node since 0.11.0 that has joined its cluster.
+   */
+  readonly clockMs?: number;
   /** Number of voters that the leader keeps. Absent until all members have the option `voters`. */
   readonly wantedVoters?: number;
 }

@@ -65,8 +65,10 @@ export function stringify(
   const holders: { readonly name: string; readonly value: unknown }[] = [];
   function replace(this: Readonly<Record<string, unknown>>, name: string, given: unknown): unknown {
     while (holders.length > 0 && holders.at(-1)!.value !== this) holders.pop();
-    const part = convert(given);
-    const kind = part === null && isInvalidDate(this[name]) ? INVALID_DATE : lostKind(part);
+    // `toJSON` has turned a `Buffer` into an object, which would come back without its methods.
+    const original = typeof given === 'object' ? this[name] : given;
+    const part = convert(ArrayBuffer.isView(original) ? original : given);
+    const kind = part === null && isInvalidDate(original) ? INVALID_DATE : lostKind(part);
     if (kind === null) {
       if (typeof part === 'object' && part !== null) holders.push({ name, value: part });
       return part;

@@ -6,12 +6,15 @@ import { within } from '../base/environment.ts';
 import { KvorumError } from '../errors.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { isOnCluster } from './cells/service-space.ts';
+import { ProducerClock } from './producer-clock.ts';
 import type { ServiceConnection } from './service-connection.ts';
 import type { StartOptions } from './service-options.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Time for which the start waits for a cell. The other cells can take work without it. */
 const CELL_MS = 1000;
+/** Time for which the start waits for the clock of the cluster, which may be down. */
+const CLOCK_MS = 50;
 
 /** Throws ERR_INVALID_ARGUMENT if the service is set up for more than a producer does. */
 export function checkProducer({ home }: ServiceParts, { hasOwnNode }: ServiceConnection, options: StartOptions): void {
@@ -30,10 +33,14 @@ export function workOfProducer(): KvorumError {
 
 /** `repeat` calls a step again while the cluster does not answer. */
 export async function startProducer(
-  { cells, home, settings, topicCheck }: ServiceParts,
+  parts: ServiceParts,
   repeat: (step: () => Promise<void>) => Promise<void>,
 ): Promise<void> {
+  const { cells, home, settings, topicCheck } = parts;
   const { database, environment, service } = home.context;
+  const clock = new ProducerClock(environment, () => home.context.client);
+  parts.producerClock = clock;
+  const reading = clock.read();
   // The instances would never see work that goes to another layout than theirs.
   let usesOneCluster = false;
   if (database !== null) {
@@ -55,6 +62,7 @@ export async function startProducer(
   for (const part of [settings, ...cells.flatMap(({ caches, catalogue }) => [caches, catalogue])]) {
     await repeat(() => part.start());
   }
+  await within(environment, CLOCK_MS, reading);
 }
 
 function invalid(option: string, problem: string): KvorumError {

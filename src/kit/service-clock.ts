@@ -8,7 +8,7 @@ import type { KitMetrics } from './health/metrics.ts';
 import type { KitEnvironment } from './types.ts';
 
 /** Difference that is normal between the clocks of machines. */
-const MAX_SKEW_MS = 10_000;
+export const MAX_SKEW_MS = 10_000;
 /**
  * Time for which an instance ignores a jump of the cluster's clock that its own clock does not
  * confirm. An operator can undo the jump meanwhile, before it ends any wait.

@@ -23,6 +23,7 @@ import { flowItemWrite, performFlowItem } from './flow/requests.ts';
 import { RunCapacity } from './flow/run-capacity.ts';
 import { KitMetrics } from './health/metrics.ts';
 import { ServiceKeys } from './keys.ts';
+import type { ProducerClock } from './producer-clock.ts';
 import { ServiceClock } from './service-clock.ts';
 import type { ServiceConnection } from './service-connection.ts';
 import type { ServiceOptions } from './service-options.ts';
@@ -68,6 +69,8 @@ export class ServiceParts {
   readonly rateLimits: RateLimits;
   readonly transactions: Transactions;
   readonly topicCheck = new TopicCheck();
+  /** Set by the start of a producer. */
+  producerClock: ProducerClock | null = null;
   readonly #service: string;
   readonly #options: ServiceOptions;
   readonly #clock: ServiceClock;
@@ -155,6 +158,7 @@ export class ServiceParts {
       get instance() {
         return shardsOfCell().instance;
       },
+      clusterTime: () => (this.#clock.isSet ? this.#clock.now() : (this.producerClock?.now() ?? null)),
       metrics: isCell ? metricsOfCell(this.#metrics) : this.#metrics,
       tracer: this.#options.tracer,
       checkTopic: (topic) => this.topicCheck.check(context, topic),

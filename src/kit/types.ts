@@ -65,6 +65,8 @@ export interface KitContext {
   readonly instance: KitInstance | null;
   /** The client encodes the runs with a codec of the user. See text-client.ts. */
   readonly hasCustomCodec?: boolean | undefined;
+  /** Time of the cluster, or null if this process does not know it. Default: `wallNow`. */
+  readonly clusterTime?: (() => number | null) | undefined;
   readonly metrics: KitMetrics;
   readonly tracer?: ActiveTracer | undefined;
   /**
@@ -77,7 +79,7 @@ export interface KitContext {
 }
 
 /** Part of the context that a start or a message needs. The command line has no more. */
-export type RequestContext = Pick<KitContext, 'client' | 'keys' | 'environment' | 'instance'>;
+export type RequestContext = Pick<KitContext, 'client' | 'keys' | 'environment' | 'instance' | 'clusterTime'>;
 
 /** Part of a service, for example its flows. Works from `start` to `stop`. */
 export interface ServicePart {

@@ -15,6 +15,7 @@ import type {
 import { NodeTransport } from '../client/transport/node-transport.ts';
 import type { ShardUpdate } from '../client/shards/messages.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
+import { withClock } from '../api/access.ts';
 import { throwWithOwnBytes, withOwnBytes } from '../api/own-bytes.ts';
 import type { SimNode } from './sim-node.ts';
 
@@ -53,7 +54,7 @@ export class SimTransport extends NodeTransport<KvorumNode> {
   }
 
   cluster(attempt: Attempt): Promise<ClusterInfo> {
-    return this.on(attempt, (node) => Promise.resolve(node.cluster()));
+    return this.on(attempt, (node) => Promise.resolve(withClock(node, node.cluster())));
   }
 
   override async watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {

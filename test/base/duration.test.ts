@@ -33,7 +33,10 @@ test('the command line, a body, a query and the client read every text as the sa
 test('a body and the client round every number in the same way, and its shown form reads back', async () => {
   const property = fc.property(fc.double({ min: 0, max: 1e14, noNaN: true }), (value) => {
     const ms = Math.round(value);
-    expect([durationMs('ttl', value), durationField('', 0, MAX_MS, '1s').parse(value, 'ttl')]).toEqual([ms, ms]);
+    expect(durationField('', 0, MAX_MS, '1s').parse(value, 'ttl')).toBe(ms);
+    // The client takes a larger number for a timestamp.
+    if (ms < 1e12) expect(durationMs('ttl', value)).toBe(ms);
+    else expect(() => durationMs('ttl', value)).toThrow('ttl must be a duration');
     expect(parseDuration(showDuration(ms))).toBe(ms);
   });
   await fc.assert(property, { numRuns: 300 });

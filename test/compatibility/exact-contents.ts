@@ -19,7 +19,7 @@ export function openBoxOffice({ oneAtATime, service }: typeof kit, options: kit.
   /** Steps that this process has executed. */
   const executed: string[] = [];
   const sale = office.flow('sale', async (run, cents: number) => {
-    const step = <T>(name: string, work: (key: string) => T | Promise<T>): Promise<T> =>
+    const step = <T>(name: string, work: (key: string) => T | Promise<T>): Promise<kit.AsJson<T>> =>
       run.step(name, ({ key }) => {
         executed.push(`${run.id} ${name}`);
         return work(key);

@@ -9,7 +9,7 @@ import { needs } from '../support/needs.ts';
 import { PostgresServer } from '../support/processes/postgres.ts';
 
 const MAX = 3;
-/** Makes a session refuse writes, as a replica does. The sleep keeps it from getting two of these. */
+/** Makes a session refuse writes, as a replica does. With the sleep, each session gets one. */
 const READ_ONLY = "select set_config('default_transaction_read_only', 'on', false), pg_sleep(0.2)";
 
 describe('PostgreSQL', needs('postgres'), () => {

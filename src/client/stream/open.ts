@@ -126,7 +126,7 @@ class StreamTransport extends NodeTransport<RemoteNode> {
   }
 
   cluster(attempt: Attempt): Promise<ClusterInfo> {
-    return this.on(attempt, (node) => node.clusterInfo({ timeoutMs: attempt.timeoutMs }));
+    return this.on(attempt, (node) => node.clusterInfo({ timeoutMs: attempt.timeoutMs, wantsClock: true }));
   }
 
   /** Can be repeated. */

@@ -1,4 +1,5 @@
 /** Transport to a node in this process: calls its methods. */
+import { withClock } from '../../api/access.ts';
 import { throwWithOwnBytes, withOwnBytes } from '../../api/own-bytes.ts';
 import type { Attempt, ClusterInfo } from './api.ts';
 import { NodeTransport, type NodeCalls } from './node-transport.ts';
@@ -45,7 +46,7 @@ export class EmbeddedTransport extends NodeTransport<EmbeddedNode> {
 
   // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
   async cluster(_attempt: Attempt): Promise<ClusterInfo> {
-    return this.node.cluster();
+    return withClock(this.node, this.node.cluster());
   }
 
   announce(service: string, instance: string, said: string | null): void {

@@ -100,6 +100,7 @@ export const Cluster = Type.Object({
   leaderSinceMs: Type.Optional(
     nullable(Type.Integer({ description: 'Begin of the leadership, milliseconds since the epoch; null: no leader' })),
   ),
+  clockMs: Type.Optional(Type.Integer({ description: 'Clock of the cluster, milliseconds since the epoch' })),
   wantedVoters: Type.Optional(
     Type.Integer({ description: 'Number of voters that the leader keeps; absent until all members have --voters' }),
   ),

@@ -1,4 +1,5 @@
 /** Routes of the cluster: /v1/cluster. */
+import { withClock } from '../../api/access.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import { bodyParser } from '../request/body.ts';
 import type { RequestContext } from '../request/request-context.ts';
@@ -13,11 +14,11 @@ const parseNothing = bodyParser(NOTHING);
 
 function getCluster(context: RequestContext): void {
   context.query(QUERY);
-  const cluster = context.server.node.cluster();
+  const cluster = withClock(context.server.node, context.server.node.cluster());
   const headers = ['Content-Type', 'application/json', 'X-Content-Type-Options', 'nosniff'];
   // The command line dates tokens by this header, and the clock of this machine may be wrong.
-  const clockMs = context.server.access?.now() ?? null;
-  if (clockMs !== null) headers.push('Date', new Date(clockMs).toUTCString());
+  const { clockMs } = cluster;
+  if (clockMs !== undefined) headers.push('Date', new Date(clockMs).toUTCString());
   context.send(200, headers, cluster.revision, Buffer.from(JSON.stringify(cluster), 'utf8'));
 }
 

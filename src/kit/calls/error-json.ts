@@ -95,7 +95,7 @@ function ownMessage(error: unknown): string {
   const text = messageOf(error);
   if (!Array.isArray(error) && !text.startsWith('[object ') && 'toString' in error) return text.slice(0, MAX_MESSAGE);
   const json = jsonOf(Array.isArray(error) ? error : shortened(fieldsOf(error), MAX_FIELDS));
-  return (json ?? text).slice(0, MAX_QUOTED);
+  return (json === null || json === '{}' ? text : json).slice(0, MAX_QUOTED);
 }
 
 /**

@@ -13,7 +13,7 @@ import type { Sql } from './types.ts';
 
 const TABLES = kitTables('postgres');
 const NAMES = TABLES.map(({ name }) => name);
-/** The locks of a program have fences without the kit, and another service may be a release ahead. */
+/** A program's locks have fences without the kit, and another service may be a release ahead. */
 const NEEDED = TABLES.flatMap(({ name, isOptional }) => (name === FENCE_TABLE || isOptional ? [] : name));
 /** A string, or a table of the kit where a statement reads or changes it. */
 const USE = new RegExp(String.raw`'[^']*'|\b((?:from|into|join|update|using)\s+)(${NAMES.join('|')})(?![\w.$])`, 'gu');

@@ -42,6 +42,7 @@ import { ShardRuns } from './shard-runs.ts';
 import { restoredError } from './stored-error.ts';
 import { TimerWatch } from './timer-watch.ts';
 import { WriteBatcher } from './write-batcher.ts';
+import { RetiredSchedules } from './retired-schedules.ts';
 import { asJson, type FinishedRun } from './records.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts';
 
@@ -84,6 +85,7 @@ export class Flows implements ServicePart {
   readonly #capacity: RunCapacity;
   readonly #history: RunHistory | null;
   readonly #restores: Restores;
+  readonly #retired: RetiredSchedules;
   readonly #deliveries: Deliveries;
   #version: string | undefined;
 
@@ -107,6 +109,9 @@ export class Flows implements ServicePart {
     this.#results = new ResultWaits(context);
     this.#resultLease = new ResultLease(context);
     this.#restores = new Restores(context, history, this.#resultLease);
+    this.#retired = new RetiredSchedules(context, (flow) =>
+      this.#schedules.some(({ name }) => name === flow) ? undefined : this.#shards.get(shardOf(flow))?.shard,
+    );
     this.#writes = new WriteBatcher(context, history?.copies);
     this.#failingSteps = new FailingSteps(context, this.#flows);
     this.#stalls = new StallWatch(context.environment);
@@ -157,6 +162,7 @@ export class Flows implements ServicePart {
     // Once for all flows that are declared now.
     this.#context.environment.after(0, () => {
       this.#isJoining = false;
+      if (this.#shards.size > 0) this.#retired.lookLater();
       for (const runs of this.#shards.values()) void runs.scan();
     });
   }
@@ -332,6 +338,7 @@ export class Flows implements ServicePart {
       throw error;
     }
     this.#running.set(runs, []);
+    if (this.hasFlows) this.#retired.lookLater();
     for (const flow of this.#schedules) if (shardOf(flow.name) === shard.number) this.#follow(flow, runs);
     return { stop };
   }
@@ -340,6 +347,7 @@ export class Flows implements ServicePart {
     this.#kept.clear();
     this.#deliveries.stop();
     this.#restores.stop();
+    this.#retired.stop();
     await Promise.all([this.#timers.stop(), this.#results.stop()]);
   }
 }

@@ -65,23 +65,27 @@ export const DECISION_CAUSE = 'decision';
 /** Due time of a timer that wakes the owner at once, whatever the clocks say. */
 export const NOW = 0;
 
+/** `acceptedAt` of a caller that lacks the cluster's time. The run then dates itself. */
+const NOT_KNOWN = Number.MAX_SAFE_INTEGER;
+
 /** Starts a run if its id does not exist. */
 export function startWrite(
-  { keys, environment, instance }: RequestContext,
+  { keys, environment, instance, clusterTime }: RequestContext,
   start: RunStart,
   given?: string,
 ): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, caller, firstSentAt, acceptedAt, startVersion } = start;
+  const { flow, id, input, isAwaited = false, caller, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
   const at = Math.floor(environment.wallNow());
+  const { acceptedAt = clusterTime === undefined ? at : Math.floor(clusterTime() ?? NOT_KNOWN) } = start;
   const record: RunRecord = {
     run,
     format: RUN_FORMAT,
     input: asJson('input', input),
     at,
-    ...(acceptedAt !== undefined && { acceptedAt }),
+    ...(acceptedAt !== at && { acceptedAt }),
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(caller !== undefined && { caller }),
     ...traceOf(start.trace === undefined ? currentContext() : start),

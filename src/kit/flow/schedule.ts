@@ -26,6 +26,7 @@ export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
   let times: Cron;
   let hasTimes: boolean;
   try {
+    checkQuestionMarks(cron);
     times = new Cron(cron.trim(), { timezone: timeZone, paused: true, fixedTimeRule: 'no-wildcard' });
     hasTimes = times.nextRun(new Date(0)) !== null;
   } catch (error) {
@@ -44,4 +45,12 @@ export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
       return last !== undefined && last.getTime() > after ? last.getTime() : null;
     },
   };
+}
+
+/** `0 3 * * ? *` is "daily at 3:00" on AWS. With the second first, it would fire each hour. */
+function checkQuestionMarks(cron: string): void {
+  const fields = cron.trim().split(/\s+/u);
+  const days = fields.length > 5 ? [3, 5] : [2, 4];
+  if (fields.every((field, i) => !field.includes('?') || days.includes(i))) return;
+  throw new Error('only a day may be "?". Six fields begin with the second, so leave out the year of AWS');
 }

@@ -13,6 +13,8 @@ import { Bulkhead } from '../../base/bulkhead.ts';
 import { currentContext, takeIdempotencyKey, type Trace } from '../calls/call-context.ts';
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
 import { exchange, retryAfterMs, urlOf, type HttpAnswer, type HttpRequest } from './http-exchange.ts';
+import { uuidOfKey } from '../calls/short-keys.ts';
+import { encodedBody } from './request-body.ts';
 import { InstanceWait } from './instance-wait.ts';
 import { currentAttempt, mayHaveTakenEffect, mistake, noteWrite, statusOf } from '../calls/attempt-calls.ts';
 import { keepSingleTraceparent } from './single-traceparent.ts';
@@ -68,8 +70,27 @@ export interface HttpClientOptions {
   readonly concurrency?: number | undefined;
   /** Largest response in bytes. Default 10 MiB. */
   readonly maxResponseBytes?: number | undefined;
-  /** Headers of all requests, for example `authorization`. */
+  /**
+   * Headers of all requests, for example `authorization`. A header of a request replaces the header
+   * of the same name, in any case.
+   */
   readonly headers?: Readonly<Record<string, string>> | undefined;
+  /**
+   * Form in which the provider gets idempotency keys. Do not change it while a run may repeat a
+   * request, because the provider would take the repetition for a new request. Give the new form to
+   * a second client instead, and use that client in a new `version` of the flow.
+   *
+   * @example
+   * orders.httpClient('paypal', { url, idempotency: { header: 'PayPal-Request-Id', short: true } });
+   */
+  readonly idempotency?:
+    | {
+        /** Name of the header. Default `Idempotency-Key`. */
+        readonly header?: string | undefined;
+        /** Sends each key as a UUID of 36 characters, like the `shortKey` of a step. */
+        readonly short?: boolean | undefined;
+      }
+    | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof fetch | undefined;
 }
@@ -88,7 +109,9 @@ export interface HttpRequestOptions {
 }
 
 /**
- * Body of a request: `Uint8Array` and `URLSearchParams` as they are, any other value as JSON.
+ * Body of a request. Bytes, `Blob`, `FormData` and `URLSearchParams` are sent as `fetch` sends
+ * them, and so is a string if the headers have a `content-type`. Any other value is sent as JSON.
+ * A stream is refused, and so is a value whose content JSON would drop, such as a `Map` or `NaN`.
  */
 export type HttpBody = unknown;
 
@@ -100,6 +123,7 @@ const OPTIONS: OptionNames<HttpClientOptions> = {
   concurrency: true,
   maxResponseBytes: true,
   headers: true,
+  idempotency: true,
   fetch: true,
 };
 const REQUEST_OPTIONS: OptionNames<HttpRequestOptions> = { headers: true, idempotencyKey: true, signal: true };
@@ -108,6 +132,9 @@ const DEFAULT_CONCURRENCY = 100;
 const DEFAULT_RESPONSE_BYTES = 10 * 2 ** 20;
 /** Longest wait for the shard map after a refusal. Without the map, the request is repeated. */
 const LOOKUP_MS = 500;
+
+/** Time after which `fetch` gives up on a silent server, unless its limits are lifted. */
+const FETCH_LIMIT_MS = 300_000;
 
 /** Retryable errors that only the caller should repeat, later. */
 const FINAL: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['ERR_BREAKER_OPEN', 'ERR_OVERLOADED', 'ERR_CLOSED']);
@@ -197,11 +224,13 @@ export class HttpClient {
   ): Promise<HttpAnswer<Body>> {
     checkOptions(method.toLowerCase(), options, REQUEST_OPTIONS);
     const { headers, idempotencyKey, signal } = options;
-    const own = headersFrom({ ...this.#options.headers, ...headers });
+    const own = headersFrom(this.#options.headers);
+    for (const [name, value] of headersFrom(headers)) own.set(name, value);
     // Taken before the first await, so that parallel calls keep their order.
-    const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey(`${method} ${path}`));
+    const whole = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey(`${method} ${path}`));
+    const key = whole === undefined ? undefined : addKey(own, whole, this.#options.idempotency);
     const context = currentContext();
-    const made = withContext(own, key, context);
+    const made = withTrace(own, context);
     if (context.trace !== undefined) keepSingleTraceparent();
     const request = { method, headers: made, body: encodedBody(body, made), refusedShards: new Set<string>() };
     const isRepeatable = method === 'GET' || key !== undefined;
@@ -268,7 +297,8 @@ export class HttpClient {
     request: Omit<CallRequest, 'fetch' | 'maxResponseBytes'>,
   ): Promise<HttpAnswer> {
     const { breaker } = this.#parts;
-    const send = this.#options.fetch ?? this.#context.environment.fetch ?? http1Fetch;
+    const usual = this.#attemptMs > FETCH_LIMIT_MS ? unlimitedFetch : http1Fetch;
+    const send = this.#options.fetch ?? this.#context.environment.fetch ?? usual;
     const count = (result: string): void => this.#context.metrics.calls.inc({ client: this.name, result });
     try {
       // Before the wait, and again after it.
@@ -425,8 +455,13 @@ async function exchangeForOneShard(url: URL, request: CallRequest): Promise<Http
 
 /** Throws ERR_INVALID_ARGUMENT for an unknown option. */
 export function checkClientOptions(options: HttpClientOptions): void {
-  const { retry = {}, breaker = {} } = options;
+  const { retry = {}, breaker = {}, idempotency = {} } = options;
   checkOptions('httpClient', options, OPTIONS);
+  checkOptions('httpClient', idempotency, { header: true, short: true }, 'idempotency');
+  const { header = 'Idempotency-Key', short = false } = idempotency;
+  if (typeof header !== 'string' || !/^[\w-]+$/u.test(header))
+    throw invalidOption('idempotency.header', 'must be the name of a header');
+  if (typeof short !== 'boolean') throw invalidOption('idempotency.short', 'must be true or false');
   checkOptions('httpClient', retry, { attempts: true, attemptTimeout: true }, 'retry');
   checkOptions('httpClient', breaker, { failures: true, resetAfter: true }, 'breaker');
 }
@@ -451,45 +486,40 @@ function failedTrial(name: string, error: unknown): KvorumError {
   });
 }
 
-function headersFrom(given: Readonly<Record<string, string>>): Headers {
+function headersFrom(given: Readonly<Record<string, string>> | undefined): Headers {
   try {
-    return new Headers(given);
+    return new Headers(given instanceof Headers ? given : { ...given });
   } catch (error) {
     throw invalidOption('headers', messageOf(error));
   }
 }
 
-function withContext(headers: Headers, key: string | undefined, { trace, traceState }: Trace): Headers {
+function withTrace(headers: Headers, { trace, traceState }: Trace): Headers {
   if (trace !== undefined && !headers.has('traceparent')) {
     headers.set('traceparent', trace);
     if (traceState !== undefined && !headers.has('tracestate')) headers.set('tracestate', traceState);
   }
-  if (key === undefined) return headers;
-  if (!/^[\x21-\x7E]{1,4096}$/u.test(key))
-    throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');
-  if ((headers.get('idempotency-key') ?? key) !== key) {
-    const remedy =
-      'Remove the header, which keeps the keys that open runs have sent. For new runs, you can pass its value as ' +
-      'the option idempotencyKey';
-    throw mistake(invalidOption('headers', `must not have an Idempotency-Key besides the key of the call. ${remedy}`));
-  }
-  headers.set('idempotency-key', key);
   return headers;
 }
 
-function encodedBody(body: unknown, headers: Headers): HttpRequest['body'] {
-  if (body === undefined) return null;
-  if (body instanceof URLSearchParams) return body;
-  if (body instanceof Uint8Array) return new Uint8Array(body);
-  let json: string | undefined;
-  try {
-    json = JSON.stringify(body);
-  } catch (error) {
-    throw invalidOption('body', `cannot be written as JSON: ${messageOf(error)}`);
+/** Returns the key as the receiver gets it. */
+function addKey(headers: Headers, whole: string, form: HttpClientOptions['idempotency'] = {}): string {
+  if (!/^[\x21-\x7E]{1,4096}$/u.test(whole))
+    throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');
+  const { header = 'Idempotency-Key', short = false } = form;
+  const key = short ? uuidOfKey(whole) : whole;
+  if ((headers.get(header) ?? key) !== key) {
+    const remedy =
+      'Remove the header, which keeps the keys that open runs have sent. For new runs, you can pass its value as ' +
+      'the option idempotencyKey';
+    throw mistake(invalidOption('headers', `must not have an ${header} besides the key of the call. ${remedy}`));
   }
-  if (json === undefined) throw invalidOption('body', 'cannot be written as JSON');
-  if (!headers.has('content-type')) headers.set('content-type', 'application/json');
-  return json;
+  headers.set(header, key);
+  return key;
+}
+
+function unlimitedFetch(url: URL, init: RequestInit): Promise<Response> {
+  return http1Fetch(url, init, { headersTimeout: 0, bodyTimeout: 0 });
 }
 
 function baseOf(address: string): string {

@@ -2,6 +2,7 @@
 import { hintIn } from '../../client/shards/not-owner.ts';
 import { KvorumError } from '../../errors.ts';
 import { NonRetryableError, withResponse } from '../calls/non-retryable-error.ts';
+import type { RequestBody } from './request-body.ts';
 import { readBody, type ResponseBody } from './response-body.ts';
 import { withoutSecrets } from '../calls/secret-headers.ts';
 
@@ -21,7 +22,7 @@ export interface HttpAnswer<Body = unknown> {
 export interface HttpRequest {
   readonly method: string;
   readonly headers: Headers;
-  readonly body: string | Uint8Array<ArrayBuffer> | URLSearchParams | null;
+  readonly body: RequestBody;
   readonly signal: AbortSignal;
   readonly maxResponseBytes: number;
   readonly fetch: (url: URL, init: RequestInit) => Promise<Response>;

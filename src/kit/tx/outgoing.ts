@@ -31,6 +31,8 @@ export interface Envelope {
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
+  /** That time by the clock of the cluster. Without it, the relay dates the starts. */
+  readonly acceptedAt?: number | undefined;
   readonly trace: Trace;
   readonly tracer?: ActiveTracer | undefined;
   readonly hasCustomCodec?: boolean | undefined;
@@ -99,7 +101,7 @@ export class OutgoingTransaction implements Transaction {
 
   start<Input>(flow: StartableFlow<Input>, id: string, input: Input): void {
     const name = nameOfFlow(flow, this.#envelope.service);
-    const acceptedAt = this.#envelope.at;
+    const { acceptedAt } = this.#envelope;
     this.#add({
       type: 'start',
       flow: name,

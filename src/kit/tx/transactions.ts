@@ -119,7 +119,7 @@ export class Transactions {
   }
 
   async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, once: Once | null): Promise<T> {
-    const { service, cell, environment, tracer } = this.#context;
+    const { service, cell, environment, tracer, clusterTime } = this.#context;
     const trace: Trace = currentContext();
     const { dialect } = this.#database;
     let sent: readonly OutgoingRow[] = [];
@@ -127,11 +127,22 @@ export class Transactions {
     const result = await this.#database.transaction(async (sql) => {
       [sent, outgoing] = [[], null];
       const at = Math.floor(environment.wallNow());
+      const time = clusterTime === undefined ? at : clusterTime();
+      const acceptedAt = time === null ? undefined : Math.floor(time);
       const doneAt = this.#isClockSet() ? at : UNDATED;
       const earlier = once === null ? null : await insertOnce(sql, once, doneAt);
       if (earlier !== null) return earlier.result as T;
       const { hasCustomCodec } = this.#context;
-      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer, hasCustomCodec });
+      const tx = new OutgoingTransaction(sql, {
+        service,
+        cell,
+        dialect,
+        at,
+        acceptedAt,
+        trace,
+        tracer,
+        hasCustomCodec,
+      });
       let value = await tx.call(work, this.#database);
       if (once !== null && value !== undefined) {
         const text = jsonText('the result of the transaction', value);

@@ -4,6 +4,7 @@
  */
 import type { KeyEntry, KvEntry } from '../../kv/types.ts';
 import type { ClusterInfo, KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
+import { withClock } from '../../api/access.ts';
 import { CALLS, makeCall, nameOfCall } from '../../api/call-table.ts';
 import type { Call, CallGroups, CallSpec, DirectCalls } from '../../api/call-table.ts';
 import type { NestedTxnAnswer } from '../../api/etcd-calls.ts';
@@ -74,9 +75,16 @@ function wantedAgents(given: unknown): string[] | undefined {
   return [...new Set(ids.map((id) => args.text(id, 'the id of an agent')))];
 }
 
+function clusterOf(node: RemoteTarget, given: unknown): ClusterInfo {
+  const info = node.cluster(wantedAgents(given));
+  return (given as { readonly wantsClock?: unknown } | null | undefined)?.wantsClock === true
+    ? withClock(node, info)
+    : info;
+}
+
 export const METHODS: ReadonlyMap<number, Method> = new Map<number, Method>([
   [METHOD.list, quick(async (node, a) => encodeList(await node.list(options(a[2], OPTIONS.list))))],
-  [METHOD.cluster, quick((node, a) => Promise.resolve(node.cluster(wantedAgents(a[2]))))],
+  [METHOD.cluster, quick((node, a) => Promise.resolve(clusterOf(node, a[2])))],
   ...CALLS.filter(({ spec }) => !spec.isByHand).map((call): [number, Method] => [call.spec.number, methodOf(call)]),
 ]);
 

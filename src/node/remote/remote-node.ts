@@ -130,7 +130,9 @@ export class RemoteNode {
    * State of the cluster when the node answered. `agents`: ids of the only agents to list. Nodes
    * before 0.6.0 list all agents nevertheless.
    */
-  clusterInfo(options?: CallOptions & { readonly agents?: readonly string[] }): Promise<ClusterInfo> {
+  clusterInfo(
+    options?: CallOptions & { readonly agents?: readonly string[]; readonly wantsClock?: true },
+  ): Promise<ClusterInfo> {
     return this.ask<ClusterInfo>(METHOD.cluster, [], options);
   }
 

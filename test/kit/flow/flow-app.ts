@@ -27,7 +27,7 @@ export function startFlow<Input>(
       bank: orders.httpClient('bank', { url: 'https://bank.example' }),
       delay: (ms) => new Promise((resolve) => void environment.after(ms, resolve)),
     };
-    const flow = orders.flow('checkout', (run: Run<Input>, input: Input) => work(run, input, tools));
+    const flow = orders.flow('checkout', (run: Run, input: unknown) => work(run, input as Input, tools));
     await orders.start();
     return { orders, flow };
   }, processOptions);

@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 
 import { parseSchedule } from '../../../src/kit/flow/schedule.ts';
+import { service, type FlowOptions } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { SimProcess } from '../sim-process.ts';
 
@@ -21,6 +22,8 @@ test.each([
   ['0 0 30 2 *', false],
   ['0 0 31 4,6 *', false],
   ['0 0 29 2 *', true],
+  ['0 0 3 ? * MON', true],
+  ['0 3 1 * ?', true],
   ['0 0 29 2 1#5', true],
   // A time that has passed is no mistake.
   ['0 0 0 1 1 * 2020', true],
@@ -42,10 +45,42 @@ test('an expression that never fires is reported, and its service starts all the
   ]);
 });
 
+const NIGHTLY = { cron: '0 3 * * *' };
+
+test.each<[string, number, FlowOptions | null, string]>([
+  ['has run without it', 0, {}, '20m'],
+  ['has run without it only during a deploy', 1, {}, '1m'],
+  ['has had only a standby', 1, null, '20m'],
+])('after the service %s, a schedule catches up on %i runs', async (_, count, between, time) => {
+  const cluster = await simCluster({ seed: 1, nodes: 1 });
+  onTestFinished(() => cluster.close());
+  let runs = 0;
+  const deploy = async (flow: FlowOptions | null, duration: string): Promise<void> => {
+    const app = await cluster.startProcess(async (options) => {
+      const shop = service('shop', options);
+      if (flow !== null) shop.flow('reminders', (run) => run.step('send', () => runs++), flow);
+      await shop.start();
+      return shop;
+    });
+    await cluster.advance('5s');
+    await cluster.skip(duration);
+    await cluster.advance('5s');
+    await app.run((shop) => shop.close());
+  };
+  await deploy(NIGHTLY, '20m');
+  await deploy(between, time);
+  await cluster.skip('30d');
+  await deploy(NIGHTLY, '1m');
+  expect(runs).toBe(count);
+});
+
 test('a wrong expression or time zone is refused, with its text', () => {
   for (const [cron, zone] of [
     ['every day', undefined],
     ['0 25 * * *', undefined],
+    // The dialect of AWS, which ends with the year.
+    ['0 3 * * ? *', undefined],
+    ['0 3 ? * 2 *', undefined],
     ['0 3 * * *', 'Berlin/Europe'],
   ] as const) {
     expect(() => parseSchedule(cron, zone)).toThrow(expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT' }));

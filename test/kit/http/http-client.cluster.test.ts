@@ -2,8 +2,11 @@ import { createServer } from 'node:http';
 import type { IncomingHttpHeaders, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 
+import { globalDispatcher } from '../../../src/client/transport/global-fetch.ts';
+import { keyOfDispatcher } from '../../../src/client/transport/request-interceptors.ts';
+import { uuidOfKey } from '../../../src/kit/calls/short-keys.ts';
 import { NonRetryableError, runInContext } from '../../../src/kit/index.ts';
 import type { HttpClientOptions, Service } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
@@ -133,6 +136,67 @@ test.each([
   const fetch = (): Promise<never> => Promise.reject(new TypeError('fetch failed', { cause }));
   const client = orders.httpClient('bank', { url: 'http://127.0.0.1', fetch });
   await expect(run(client.post('/'))).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', outcome });
+});
+
+test('forms, blobs, bytes and text are sent as fetch sends them, also in a retry', async () => {
+  const client = await clientOf([503, 200]);
+  const form = new FormData();
+  form.set('to', 'ann');
+  const json = { headers: { 'Content-Type': 'application/json' } };
+  await run(client.post('/', form, { ...json, idempotencyKey: 'k' }));
+  await run(client.post('/', new Blob(['a,b'], { type: 'text/csv' })));
+  await run(client.post('/', new TextEncoder().encode('bytes').buffer));
+  await run(client.post('/', new DataView(new TextEncoder().encode('a view').buffer, 2)));
+  await run(client.post('/', '<a/>', { headers: { 'content-type': 'text/xml' } }));
+  await run(client.post('/', '{"a":1}', json));
+  await run(client.post('/', 'a'));
+  const multipart = [expect.stringMatching(/^multipart\/form-data; boundary/u), expect.stringContaining('ann')];
+  expect(received.map(({ headers, body }) => [headers['content-type'], body])).toEqual([
+    multipart,
+    multipart,
+    ['text/csv', 'a,b'],
+    [undefined, 'bytes'],
+    [undefined, 'view'],
+    ['text/xml', '<a/>'],
+    ['application/json', '{"a":1}'],
+    ['application/json', '"a"'],
+  ]);
+  for (const body of [new ReadableStream(), new Map(), { total: Number.NaN }, { pdf: Buffer.from('a') }, 'no JSON']) {
+    await expect(run(client.post('/', body, json))).rejects.toMatchObject({ details: { option: 'body' } });
+  }
+  expect(received).toHaveLength(8);
+});
+
+test('a header of a request replaces that of the client, in any case', async () => {
+  const client = await clientOf([200], { headers: { Authorization: 'Bearer old', accept: 'a/b' } });
+  await run(client.get('/', { headers: { authorization: 'Bearer new' } }));
+  expect(received[0]!.headers).toMatchObject({ authorization: 'Bearer new', accept: 'a/b' });
+});
+
+test('a client can send the short form of each key, in a header of its choice', async () => {
+  const client = await clientOf([200], { idempotency: { header: 'PayPal-Request-Id', short: true } });
+  const key = 'orders/checkout/42/1/charge';
+  await run(runInContext({ idempotencyKey: key }, () => client.post('/')));
+  for (const idempotencyKey of [key, uuidOfKey(key)]) await run(client.post('/', null, { idempotencyKey }));
+  const sent = received.map(({ headers }) => [headers['paypal-request-id'], headers['idempotency-key']]);
+  expect(sent).toEqual([1, 2, 3].map(() => [uuidOfKey(key), undefined]));
+  expect(() => orders.httpClient('a', { idempotency: { header: 'a b' } })).toThrow('idempotency.header must');
+});
+
+test('a timeout above 5 minutes lifts the time limits of fetch', async () => {
+  const url = await serve((response) => void setTimeout(() => json(response, 'late'), 2000));
+  // The limit of the usual agent is 5 minutes of real time.
+  const [usual, key] = [globalDispatcher()!, keyOfDispatcher()!];
+  const impatient = new (usual.constructor as new (options: object) => { close(): Promise<void> })({
+    headersTimeout: 1,
+  });
+  Reflect.set(globalThis, key, impatient);
+  onTestFinished(async () => {
+    Reflect.set(globalThis, key, usual);
+    await impatient.close();
+  });
+  await expect(orders.httpClient('quick', { url, timeout: '5m' }).post('/')).rejects.toThrow('Headers Timeout');
+  expect((await orders.httpClient('slow', { url, timeout: '6m' }).post('/')).body).toBe('late');
 });
 
 test('a GET and a request with an idempotency key are repeated, others are not', async () => {

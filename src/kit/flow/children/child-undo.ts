@@ -5,6 +5,7 @@
 import { KvorumError } from '../../../errors.ts';
 import { currentAttempt } from '../../calls/attempt-calls.ts';
 import { currentContext, runInContext, shortKey } from '../../calls/call-context.ts';
+import { uuidOfKey } from '../../calls/short-keys.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { ChildOutcome } from '../records.ts';
 import type { Journal } from '../run/journal/journal.ts';
@@ -38,6 +39,11 @@ export async function undoChildren(
           void given.key;
           return ownKey;
         },
+        get shortKey(): string {
+          void given.key;
+          return uuidOfKey(ownKey);
+        },
+        attempt: given.attempt,
         signal: given.signal,
         id,
         result: valueOfChild(outcome),

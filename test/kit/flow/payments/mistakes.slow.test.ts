@@ -36,7 +36,7 @@ const MISTAKES: [name: string, wrong: Code, advice: string, corrected: Code][] =
   ['a result that JSON cannot hold', () => 1n, 'the result of the run', nothing],
   [
     'the use of a Set from a step',
-    async (run) => (await run.step('a', () => ({ ids: new Set([1]) }))).ids.size,
+    async (run) => ((await run.step('a', () => ({ ids: new Set([1]) }))).ids as Set<number>).size,
     'Set',
     (run) => run.step('a', nothing),
   ],

@@ -34,6 +34,27 @@ const ofServices = inArea('kit', [
     replace: 'this.#isClockSet() || at > 0 ? at : UNDATED',
   },
   {
+    name: 'clock-of-producer-dates-runs',
+    file: 'src/kit/producer-clock.ts',
+    about: 'The time at which a run is accepted comes from the clock of the cluster.',
+    find: 'return own + leadMs;',
+    replace: 'return own + 0 * leadMs;',
+  },
+  {
+    name: 'later-sleep-passes-grace',
+    file: 'src/kit/flow/run/waits/run-waits.ts',
+    about: 'While an overdue sleep gives a child time, no later sleep ends.',
+    find: 'each.due <= due && !each.isAbandoned',
+    replace: 'false',
+  },
+  {
+    name: 'retired-schedule-catches-up',
+    file: 'src/kit/flow/retired-schedules.ts',
+    about: 'A schedule does not catch up on the time in which it was not declared.',
+    find: '() => [del(key)]',
+    replace: '() => [del(`${key}/`)]',
+  },
+  {
     name: 'clock-ahead-hides-lag',
     file: 'src/kit/topic/publisher/waiting-entries.ts',
     about: 'A position in the future is not the time of its event.',

@@ -224,15 +224,21 @@ export class AttemptLoop {
 
   // The attempt
 
+  /** Number of the next attempt, as the option `attempts` counts. */
+  get #number(): number {
+    const { keptCount, earlierPause } = this.#parts.failures;
+    return keptCount + earlierPause.attempts + this.#attempts + 1;
+  }
+
   #call(attempt: AttemptCalls): Promise<unknown> {
-    const { control, failures, key, owner, run } = this.#parts;
+    const { control, key, owner, run } = this.#parts;
     const { tracer } = owner.context;
     if (tracer === undefined) return this.#callInTime(attempt, run.journal.record);
     const attributes = {
       'kvorum.flow': run.flow.name,
       'kvorum.run.id': run.id,
       'kvorum.idempotency_key': key,
-      'kvorum.attempt': failures.earlierPause.attempts + this.#attempts + 1,
+      'kvorum.attempt': this.#number,
     };
     const span = { tracer, name: `${control.purpose} ${decodeURIComponent(control.name)}`, attributes };
     return inSpan(span, run.journal.record, (trace) => this.#callInTime(attempt, trace));
@@ -257,7 +263,7 @@ export class AttemptLoop {
     const work = this.#work;
     return attempt.run(scope, () =>
       runInContext({ idempotencyKey: key, trace: trace.trace, traceState: trace.traceState, signal }, async () =>
-        work(new ObservedAttempt({ key, signal }, attempt, control)),
+        work(new ObservedAttempt({ key, signal, attempt: this.#number }, attempt, control)),
       ),
     );
   }

@@ -1,8 +1,10 @@
 /** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
 import type { AttemptCalls } from '../../../calls/attempt-calls.ts';
 import type { StepAttempt, StepContext } from '../../types.ts';
+import { uuidOfKey } from '../../../calls/short-keys.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 
+type GivenAttempt = Omit<StepAttempt, 'shortKey'>;
 type AttemptReads = Pick<AttemptCalls, 'isKeyRead' | 'isSignalRead'>;
 
 export class ObservedAttempt implements StepContext {
@@ -27,17 +29,27 @@ export class ObservedAttempt implements StepContext {
         return this.#given.key;
       },
     },
+    shortKey: {
+      enumerable: true,
+      configurable: true,
+      get(this: ObservedAttempt): string {
+        return uuidOfKey(this.key);
+      },
+    },
   };
 
   declare readonly signal: AbortSignal;
   declare readonly key: string;
-  readonly #given: StepAttempt;
+  declare readonly shortKey: string;
+  readonly attempt: number;
+  readonly #given: GivenAttempt;
   readonly #reads: AttemptReads;
   readonly #step: Pick<StepScope, 'cancelSignal'>;
 
-  constructor(given: StepAttempt, reads: AttemptReads, step: Pick<StepScope, 'cancelSignal'>) {
+  constructor(given: GivenAttempt, reads: AttemptReads, step: Pick<StepScope, 'cancelSignal'>) {
     this.#step = step;
     this.#given = given;
+    this.attempt = given.attempt;
     this.#reads = reads;
     Object.defineProperties(this, ObservedAttempt.#properties);
   }

@@ -47,7 +47,7 @@ export class RunClock {
     if (this.#inner?.has(name) !== true) this.#given.push(name);
   }
 
-  /** The clock of a producer may be ahead, and a record of the first release has no time. */
+  /** A producer may not have known the time, and a record of the first release has none. */
   acceptedAt(wallMs: number): number {
     const { acceptedAt, at } = this.#journal.record;
     return Math.min(acceptedAt ?? at ?? Infinity, this.#start(wallMs));

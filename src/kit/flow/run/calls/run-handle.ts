@@ -22,6 +22,7 @@ import type { WaitCalls } from '../waits/wait-calls.ts';
 import type { ChildCalls } from './child-calls.ts';
 import type { RunCalls } from './run-calls.ts';
 import { forever } from './call-results.ts';
+import { allowLateAwait } from './late-awaits.ts';
 import { Misuse } from './misuse.ts';
 import { CallPromise } from './call-promise.ts';
 import { limitOf } from '../waits/wait-limit.ts';
@@ -29,7 +30,9 @@ import { checkChildren, type ChildCall } from '../../children/child-call.ts';
 import { asJson } from '../../records.ts';
 import { isStandard } from '../../../schema/event-schema.ts';
 import type {
+  AsJson,
   ChildOptions,
+  Deadline,
   Flow,
   Run,
   SleepOptions,
@@ -41,7 +44,7 @@ import type {
   WaitOptions,
 } from '../../types.ts';
 
-type WaitForOptions = WaitOptions<Duration | Date> & { readonly schema?: StandardSchema | undefined };
+type WaitForOptions = WaitOptions<Duration | Deadline> & { readonly schema?: StandardSchema | undefined };
 
 /** Longest `timeout` and `maxPause`. A timer of Node ends after 24.8 days at the latest. */
 const MAX_TIMER_MS = 24 * 86_400_000;
@@ -83,6 +86,7 @@ export interface CalledParts {
     haltFor(error: unknown): Promise<void>;
     /** Holds the run, because its function has misused this object. */
     foundMistake(error: unknown): void;
+    report(error: unknown): void;
   };
   readonly calls: Pick<RunCalls, 'clock' | 'continueWith'>;
   readonly steps: Pick<RunSteps, 'perform'>;
@@ -117,7 +121,11 @@ export class RunHandle implements Run {
     return this.#promises.filter(({ isObserved }) => !isObserved);
   }
 
-  step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
+  step<T>(
+    name: string,
+    work: (attempt: StepContext) => T | Promise<T>,
+    options: StepOptions<AsJson<T>> = {},
+  ): Promise<AsJson<T>> {
     return this.#observed((isAwaited) => {
       checkOptions('step', options, STEP_OPTIONS);
       const { undo, irreversible = false, optional = false } = options;
@@ -138,7 +146,7 @@ export class RunHandle implements Run {
         ...changesOf(name, options),
         ...retriesOf(name, isDeclared ? 'declared' : optional ? 'none' : 'possible', options),
         work,
-        undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
+        undo: undo && ((attempt) => undo(attempt as UndoAttempt<AsJson<T>>)),
         undoRetryForMs: retryTimeOf('undoRetryFor', options.undoRetryFor),
         isIrreversible: irreversible,
       };
@@ -146,7 +154,11 @@ export class RunHandle implements Run {
     });
   }
 
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions<T> = {}): Promise<T> {
+  tx<T>(
+    name: string,
+    work: (tx: Transaction) => T | Promise<T>,
+    options: TxStepOptions<AsJson<T>> = {},
+  ): Promise<AsJson<T>> {
     return this.#observed((isAwaited) => {
       checkOptions('run.tx', options, TX_OPTIONS);
       checkIsolation(options);
@@ -169,8 +181,8 @@ export class RunHandle implements Run {
     flow: Flow<unknown, T>,
     id: string,
     input?: unknown,
-    options: Omit<ChildOptions<T>, 'was'> = {},
-  ): Promise<T> {
+    options: Omit<ChildOptions<AsJson<T>>, 'was'> = {},
+  ): Promise<AsJson<T>> {
     return this.#observed((isAwaited) => {
       checkOptions('run.child', options, CHILD_OPTIONS);
       const name = `child/${nameOfFlow(flow, this.#parts.run.service)}/${checkPart('id', id)}`;
@@ -187,8 +199,8 @@ export class RunHandle implements Run {
     name: string,
     flow: Flow<unknown, T>,
     list: unknown,
-    options: ChildOptions<T> = {},
-  ): Promise<PromiseSettledResult<T>[]> {
+    options: ChildOptions<AsJson<T>> = {},
+  ): Promise<PromiseSettledResult<AsJson<T>>[]> {
     return this.#observed((isAwaited) => {
       checkOptions('run.children', options, CHILDREN_OPTIONS);
       checkPart('name of the children', name);
@@ -225,7 +237,7 @@ export class RunHandle implements Run {
         ...identityOf('wait', options),
         type: 'message',
         message,
-        timeoutMs: limit && durationMs('timeout', notNegative(limit.duration)),
+        timeoutMs: limit && limit.ms,
         from: limit && limit.from,
         isTimeoutNumber: typeof limit?.duration === 'number',
         schema: schema ?? null,
@@ -234,25 +246,24 @@ export class RunHandle implements Run {
     });
   }
 
-  sleep(until: Duration | Date, options: SleepOptions = {}): Promise<void> {
+  sleep(until: Duration | Deadline, options: SleepOptions = {}): Promise<void> {
     return this.#wait(() => {
       checkOptions('sleep', options, SLEEP_OPTIONS);
       const identity = identityOf('sleep', options);
       if (identity.added !== undefined && identity.name === undefined) {
         throw invalid('name', 'a sleep with the option added needs the option name');
       }
-      const { duration: given, from } = limitOf('duration', until, this.#parts.run.now());
-      const duration = notNegative(given);
+      const { duration, ms, overdueMs, from } = limitOf('duration', until, this.#parts.run.now());
       return {
         ...identity,
         type: 'sleep',
         message: null,
-        timeoutMs: durationMs('duration', duration),
+        timeoutMs: ms,
         from,
         isTimeoutNumber: false,
         schema: null,
         duration,
-        overdueMs: typeof given === 'number' && given < 0 ? -given : 0,
+        overdueMs,
       };
     });
   }
@@ -296,6 +307,8 @@ export class RunHandle implements Run {
           if (error instanceof Misuse && this.#isHeldFor(error)) return;
           // The step has the timeout as its own failure.
           if (error !== step?.timeoutSignal?.reason) promise.fails(error);
+          // The function may never await the error, so it is reported.
+          allowLateAwait(error, () => this.#parts.run.report(error));
           settle(() => reject(error));
         },
       );

@@ -148,6 +148,10 @@ function undoAttempt(attempt: StepAttempt, result: unknown): UndoAttempt {
     get key() {
       return attempt.key;
     },
+    get shortKey() {
+      return attempt.shortKey;
+    },
+    attempt: attempt.attempt,
     get signal() {
       return attempt.signal;
     },

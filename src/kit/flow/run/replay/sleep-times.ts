@@ -1,6 +1,5 @@
 /** Compares the time for which the code sleeps with the time of a sleep in the journal. */
-import { durationMs } from '../../../../base/duration-option.ts';
-import type { Duration } from '../../../../client/index.ts';
+import { parseDuration } from '../../../../base/duration.ts';
 import type { JournalEntry } from '../../journal-entry.ts';
 
 export interface SleepTime {
@@ -15,14 +14,14 @@ export interface SleepTime {
 const SAME_DEADLINE_MS = 1000;
 
 /** `overdueMs`: amount of a negative duration, as in `sleep(due - Date.now())` after `due`. */
-export function askedTime(duration: Duration, from: number, overdueMs: number): SleepTime {
-  const ms = durationMs('duration', duration);
+export function askedTime(duration: number | string, from: number, overdueMs: number): SleepTime {
+  const ms = parseDuration(duration)!;
   return { ms, from, deadline: typeof duration === 'number' ? from + ms - overdueMs : null };
 }
 
 /** A sleep that has ended keeps only its beginning. */
 export function storedTime({ duration, at = 0, due }: JournalEntry): SleepTime {
-  const ms = durationMs('duration', duration!);
+  const ms = parseDuration(duration)!;
   return { ms, from: at, deadline: typeof duration === 'number' ? (due ?? at + ms) : null };
 }
 

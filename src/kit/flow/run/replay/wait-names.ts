@@ -5,7 +5,6 @@
  * A wait gets the lowest free number of its message. A sleep gets a number that the journal does
  * not have, until StoredSleeps knows which sleep of the journal it is.
  */
-import type { Duration } from '../../../../client/index.ts';
 import { joined } from '../../../keys.ts';
 import type { JournalEntry } from '../../journal-entry.ts';
 
@@ -14,7 +13,7 @@ export interface WaitIdentity {
   readonly message: string | null;
   readonly name: string | undefined;
   /** Duration of a sleep, as the code has given it; 0 if that is negative. */
-  readonly duration: Duration | undefined;
+  readonly duration: number | string | undefined;
   /** Amount of a negative duration, as in `sleep(due - Date.now())` after `due`. */
   readonly overdueMs?: number;
 }

@@ -10,12 +10,21 @@ const EXPIRE: Flow<null, unknown> = { name: 'expire' };
 
 const startRun = (orders: Service): Promise<void> => orders.startRun(EXPIRE, '1', null);
 
-test.each<[string, (orders: Service) => Promise<unknown>, number, number]>([
-  ['startRun', startRun, 0, 0],
-  ['transact', (orders) => orders.transact((tx) => tx.start(EXPIRE, '1', null)), 0, 0],
-  ['tx', (orders) => orders.tx((tx) => tx.start(EXPIRE, '1', null)), 0, 0],
-  ['the first execution if the clock of the producer is ahead', startRun, 86_400_000, 10],
-])('after an outage of the workers, a deadline counts from %s', async (_, start, aheadMs, minute) => {
+const transact = (orders: Service): Promise<void> => orders.transact((tx) => tx.start(EXPIRE, '1', null));
+const tx = (orders: Service): Promise<void> => orders.tx((open) => open.start(EXPIRE, '1', null));
+const BEHIND_MS = -14 * 60_000;
+
+/** `jumpMs`: change of the producer's clock after it has read that of the cluster. */
+test.each<[string, (orders: Service) => Promise<unknown>, number, number, number]>([
+  ['startRun', startRun, 0, 0, 0],
+  ['startRun, although the producer is a day ahead', startRun, 86_400_000, 0, 0],
+  ['startRun, although the producer is behind', startRun, BEHIND_MS, 0, 0],
+  ['transact, although the producer is behind', transact, BEHIND_MS, 0, 0],
+  ['tx, although the producer is behind', tx, BEHIND_MS, 0, 0],
+  ['the first execution if the clock has jumped before startRun', startRun, 0, BEHIND_MS, 10],
+  ['the relay if the clock has jumped before tx', tx, 0, BEHIND_MS, 10],
+])('after an outage of the workers, a deadline counts from %s', async (_, start, offsetMs, jumpMs, minute) => {
+  let aheadMs = offsetMs;
   const cluster = await simCluster({ seed: 1, nodes: 1 });
   onTestFinished(() => cluster.close());
   const [db, { wallNow }] = [cluster.database(), kitEnvironment(cluster)];
@@ -28,6 +37,7 @@ test.each<[string, (orders: Service) => Promise<unknown>, number, number]>([
     },
     { db },
   );
+  aheadMs += jumpMs;
   await web.run(start);
   const placedAt = wallNow();
   await cluster.skip('10m');

@@ -72,7 +72,7 @@ test('data is validated once: a replay with another schema gets the same results
 test('a run that does not catch a message without the right data is held', async () => {
   await owner(async (run) => {
     const packed = await run.waitFor('packed', { schema: parcel });
-    expectTypeOf(packed).toEqualTypeOf<{ readonly data: { parcel: string; at: Date } } | null>();
+    expectTypeOf(packed).toEqualTypeOf<{ readonly data: { parcel: string; at: string } } | null>();
     expectTypeOf(await run.waitFor('packed')).toEqualTypeOf<{ readonly data: unknown } | null>();
   });
   await send('4711');
