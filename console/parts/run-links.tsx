@@ -19,7 +19,9 @@ export function RunLinks({ runs }: { readonly runs: readonly FoundRun[] }): JSX.
       {runs.map(({ service, flow, id }) => (
         <p key={`${service} ${flow} ${id}`} class="run-state">
           <a class="link" href={addressOfParts('flows', [service, flow, id])}>
-            <Name text={`${flow} ${id} (${service})`} />
+            <u>
+              <Name text={`${flow} ${id} (${service})`} />
+            </u>
           </a>
         </p>
       ))}

@@ -151,7 +151,7 @@ function KeyTable({ folder, selected }: TableProps): JSX.Element {
       {error !== null && data === null && <KeysProblem error={error} />}
       {data === null && error === null && <Loading rows={8} />}
       {data !== null && <Rows list={data} folder={folder} prefix={prefix} selected={selected} shown={shown} />}
-      {data?.count === 0 && folder !== '' && find === '' && (
+      {data?.count === 0 && folder !== '' && find === '' && selected === null && (
         <CommandLine
           title="If its keys were deleted by mistake"
           text={commandLine([

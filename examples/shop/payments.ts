@@ -56,7 +56,7 @@ app.post('/charges', async ({ body }, reply) => {
   const request = Charge.parse(body);
   // A restarted checkout would get the result of its first charge, although that money has gone back.
   if ((await payments.run(refund, request.order)) !== null) {
-    return reply.code(402).send({ message: `order ${request.order} was refunded: place a new order` });
+    return reply.code(402).send({ message: `the payment of order ${request.order} was cancelled: place a new order` });
   }
   try {
     return await payments.execute(charge, request.order, request);

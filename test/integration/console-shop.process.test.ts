@@ -43,7 +43,7 @@ test('a restarted order is paid, or fails cleanly', { timeout: 300_000 }, async 
     await page.getByText('restart, by console').waitFor();
   };
 
-  // The bank declines the card, also after a restart. The reservation is released both times.
+  // The bank declines the card, and a restart fails too. The reservation is released both times.
   shop.bank.declined.add('1');
   await order('1');
   await reaches('Failed');
@@ -74,7 +74,7 @@ test('a restarted order is paid, or fails cleanly', { timeout: 300_000 }, async 
   await reaches('Cancelled');
   await restart();
   await reaches('Failed');
-  await page.getByText('order 3 was refunded').first().waitFor();
+  await page.getByText('the payment of order 3 was cancelled').first().waitFor();
 
   expect(await shop.settle()).toEqual({ paid: 1, cancelled: 2, open: 0, problems: [] });
 });

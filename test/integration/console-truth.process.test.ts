@@ -165,7 +165,8 @@ test('on a phone, more rows keep the position, and a key opens in view', async (
   for (const at of [150, 180]) {
     await page.getByRole('link', { name: String(1000 + at) }).click();
     const top = await topOf(`order number ${at}`);
-    expect([top > 0, top < PHONE.height], String(top)).toEqual([true, true]);
+    const heading = (await page.getByRole('heading', { name: String(1000 + at) }).boundingBox())!.y;
+    expect([heading > 0, top < PHONE.height], `${heading}, ${top}`).toEqual([true, true]);
   }
   expect(await layoutFaults(page)).toEqual([]);
 });

@@ -61,7 +61,7 @@ export const OF_CLIENT: readonly Race[] = [
     sample: ['docs/coordinate/keys-and-watches.md', 'another client was faster'],
     state: "(await client.get('orders/7')).version",
     expected: { effects: ['another client was faster'], state: 1 },
-    defect: [" ?? 'absent'", ''],
+    defect: [", { condition: before?.modRevision ?? 'absent' }", ''],
   },
   {
     sample: ['docs/coordinate/keys-and-watches.md', 'stock.update('],
