@@ -81,7 +81,7 @@ export interface HttpClientOptions {
    * a second client instead, and use that client in a new `version` of the flow.
    *
    * @example
-   * orders.httpClient('paypal', { url, idempotency: { header: 'PayPal-Request-Id', short: true } });
+   * orders.httpClient('pay', { url, idempotency: { header: 'PayPal-Request-Id', short: true } });
    */
   readonly idempotency?:
     | {
