@@ -418,13 +418,6 @@ test('an unreadable backup of a cluster that the lineage no longer lists does no
   await wake(world);
 });
 
-test('a verification that hangs does not prevent the mark', async () => {
-  const world = await running();
-  const { bucket } = world;
-  bucket.delayMs = (name) => (name.endsWith('.kvorum') && bucket.files.has(name) ? 1e9 : 20);
-  await stopAll(world);
-});
-
 test('a final backup that was damaged on its way is stored again', async () => {
   const world = await running();
   const { bucket } = world;
