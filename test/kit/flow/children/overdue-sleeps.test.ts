@@ -32,6 +32,10 @@ test.each([
   await cluster.run(app.start());
   // The child gets as much time as the first sleep is late, and gets that time only once.
   const last = Math.max(2 * outage - Math.min(...minutes), ...minutes);
-  for (let now = outage; now < last + 15; now += 5) await cluster.advance('3s').then(() => cluster.skip('297s'));
+  for (let now = outage; now < last + 15; now += 5) {
+    if (now < last) expect(ended).toEqual([]);
+    await cluster.advance('3s');
+    await cluster.skip('297s');
+  }
   expect(ended).toEqual(minutes.toSorted((a, b) => a - b));
 });

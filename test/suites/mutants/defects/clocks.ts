@@ -43,7 +43,7 @@ const ofServices = inArea('kit', [
   {
     name: 'later-sleep-passes-grace',
     file: 'src/kit/flow/run/waits/run-waits.ts',
-    about: 'While an overdue sleep gives a child time, no later sleep ends.',
+    about: 'While an overdue sleep gives a child time, no later sleep ends or cuts that time short.',
     find: 'each.due <= due && !each.isAbandoned',
     replace: 'false',
   },
