@@ -15,7 +15,7 @@ test('all features and their failure paths work after the files of the client ar
   const copy = join(folder, 'kvorum');
   for (const name of ['src', 'package.json']) cpSync(join(ROOT, name), join(copy, name), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), join(copy, 'node_modules'), 'junction');
-  const secret = 's'.repeat(32);
+  const secret = 'a secret only for this test';
   await using node = await startNode({ dataDir: join(folder, 'node'), secret, http: { port: 0 } });
   await node.put('ready', '1');
   const args = [copy, node.url!, `kvorum://${node.cluster().members[0]!.addresses[0]}`, secret];

@@ -102,7 +102,7 @@ test(
     } else {
       const { startNode } = await import(${sourceUrl('index.ts')});
       const { HealthServer } = await import(${sourceUrl('kit/health/health-server.ts')});
-      const options = { listen: '127.0.0.1:0', secret: 's'.repeat(32), http: { port: 0 } };
+      const options = { listen: '127.0.0.1:0', secret: 'a secret only for this test', http: { port: 0 } };
       const node = await startNode({ ...options, dataDir: 'n' + cluster.worker.id });
       const listen = (port) => HealthServer.listen({ host: '127.0.0.1', port, registry: node.registry });
       const ports = [node.address, node.url, (await listen(0)).url].map((address) => address.split(':').at(-1));

@@ -12,7 +12,6 @@ import { loadAgentKey, loadSecret, stageAgentKey, stageSecret } from '../records
 import type { ResolvedOptions } from '../options/options.ts';
 import {
   checkSecrets,
-  isRepetitive,
   lacksListMark,
   secretCredential,
   secretsIn,
@@ -158,9 +157,6 @@ export class Credentials {
   #use(given: readonly string[]): void {
     this.#given = [...given];
     this.#credential = secretCredential(given);
-    if (given.flatMap(secretsIn).some(isRepetitive)) {
-      this.#log('warn', {}, 'the secret has hardly any different characters and can be guessed: replace it');
-    }
   }
 
   /**

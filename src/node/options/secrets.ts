@@ -27,7 +27,10 @@ export function checkSecrets(given: unknown): asserts given is string | readonly
     if (Buffer.byteLength(text) < MIN_SECRET_BYTES) {
       throw new KvorumError('ERR_CONFIG', `secret must have at least ${MIN_SECRET_BYTES} bytes`);
     }
-    secretsIn(text);
+    if (secretsIn(text).some(isRepetitive)) {
+      const advice = 'make one with `openssl rand -hex 32`';
+      throw new KvorumError('ERR_CONFIG', `secret repeats a few characters, so it can be guessed: ${advice}`);
+    }
   }
 }
 

@@ -2,7 +2,13 @@
 import { describe, expect, test } from 'vitest';
 import { Credentials } from '../../../src/node/identity/credentials.ts';
 import { stageSecret } from '../../../src/node/records/join-records.ts';
-import { secretCredential, secretFingerprint, secretsIn, textOf } from '../../../src/node/options/secrets.ts';
+import {
+  checkSecrets,
+  secretCredential,
+  secretFingerprint,
+  secretsIn,
+  textOf,
+} from '../../../src/node/options/secrets.ts';
 import { agentKeyOf } from '../../../src/transport/handshake/proof.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 
@@ -79,17 +85,10 @@ describe('a secret that changes while the node runs', () => {
     return { node: new Credentials(store, { secret: read, joinToken: null, name: 'n1', logger }), lines };
   }
 
-  test.each([
-    ['a'.repeat(16), true],
-    ['test test test test', true],
-    [list(ONE, '1212121212121212'), true],
-    ['0123456789abcdef', false],
-    [list(ONE, TWO), false],
-  ])('%j: a warning if it can be guessed: %s', async (text, isWeak) => {
-    const { node, lines } = await credentials(() => text);
-    expect(lines).toEqual(isWeak ? [expect.stringMatching(/^warn: .*hardly any different characters/u)] : []);
-    expect(node.current()).not.toBeNull();
-  });
+  test.each(['a'.repeat(16), 'test test test test', list(ONE, '1212121212121212')])(
+    '%j is refused, because it can be guessed',
+    (text) => expect(() => checkSecrets(text)).toThrow('can be guessed'),
+  );
 
   test('is used from the next handshake on', async () => {
     let text = ONE;

@@ -13,7 +13,7 @@ const BODY = `
     assert.equal((await client.locks.get('a')).holders[0].token, token);
   });
   await client.close();
-  const stream = connect('kvorum://127.0.0.1:1', { secret: 's'.repeat(32) });
+  const stream = connect('kvorum://127.0.0.1:1', { secret: 'a secret only for this test' });
   await assert.rejects(stream.get('a'), /the full package/);
   await stream.close();`;
 
@@ -45,7 +45,7 @@ import * as full from 'kvorum/client';
 import { service } from 'kvorum/kit';
 
 const [project, programs] = [process.argv[2], JSON.parse(process.argv[3])];
-const secret = 's'.repeat(32);
+const secret = 'a secret only for this test';
 const node = await startNode({ dataDir: 'data-mixing', listen: '127.0.0.1:0', http: { port: 0 }, secret });
 for (const args of programs) {
   const { stderr } = await promisify(execFile)(process.execPath, [...args, node.url], { cwd: project });
