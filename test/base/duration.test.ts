@@ -23,7 +23,9 @@ test('the command line, a body, a query and the client read every text as the sa
     const ms = durationMs('ttl', text);
     expect(Number.isInteger(ms)).toBe(true);
     expect(Math.abs(ms - exact)).toBeLessThanOrEqual(0.5 + 4 * Number.EPSILON * exact);
-    expect(duration(0, MAX_MS)(text, context)).toBe(ms);
+    const onCommandLine = (): number => duration(0, MAX_MS)(text, context);
+    if (unit === '' && exact > 0) expect(onCommandLine).toThrow('needs a unit');
+    else expect(onCommandLine()).toBe(ms);
     expect(durationField('', 0, MAX_MS, '1s').parse(text, 'ttl')).toBe(ms);
     expect(durationOption('', 0, MAX_MS).parse(text)).toBe(ms);
   });
