@@ -8,7 +8,8 @@
  * meant. See ADR 0105.
  */
 import { KvorumError } from '../../errors.ts';
-import { DEFAULT_SCHEMA, FENCE_TABLE, kitTables, quotedName, RESERVE_NAME, type Table } from './tables.ts';
+import { DEFAULT_SCHEMA, FENCE_TABLE, HIDES_TABLES, HIDES_TABLES_MESSAGE } from './tables.ts';
+import { kitTables, quotedName, RESERVE_NAME, type Table } from './tables.ts';
 import type { Sql } from './types.ts';
 
 const TABLES = kitTables('postgres');
@@ -18,7 +19,8 @@ const NEEDED = TABLES.flatMap(({ name, isOptional }) => (name === FENCE_TABLE ||
 /** A string, or a table of the kit where a statement reads or changes it. */
 const USE = new RegExp(String.raw`'[^']*'|\b((?:from|into|join|update|using)\s+)(${NAMES.join('|')})(?![\w.$])`, 'gu');
 const SESSION = `select current_setting('role') as role, current_schema()::text as first,
-  to_regtype('kit_outbox') is null and has_schema_privilege(current_schema(), 'create') as free`;
+  to_regtype('kit_outbox') is null and has_schema_privilege(current_schema(), 'create') as free,
+  ${HIDES_TABLES} as hiding`;
 /**
  * Lists the tables `$1` in the schemas `$2` and on the search path, in the order of that path.
  * Unlike `to_regclass`, it sees what another instance has committed during this transaction.
@@ -35,6 +37,8 @@ interface Session {
   readonly first: string | null;
   /** The role could create a table `kit_outbox` on the search path. */
   readonly free: boolean | null;
+  /** See `HIDES_TABLES`. */
+  readonly hiding: boolean | null;
 }
 
 interface FoundTable {
@@ -106,10 +110,11 @@ export class TableLocations {
 }
 
 /** Returns the schema of a service without the option, or undefined for the search path. */
-function chosenSchema(found: readonly FoundTable[], { first }: Session): string | undefined {
+function chosenSchema(found: readonly FoundTable[], { first, hiding }: Session): string | undefined {
   const sets = found.filter(({ name }) => NEEDED.includes(name));
   const onPath = sets.find(({ visible }) => visible);
   if (onPath === undefined) {
+    if (hiding === true) throw refusal(HIDES_TABLES_MESSAGE);
     if (first === null || first === 'public' || first === DEFAULT_SCHEMA) return DEFAULT_SCHEMA;
     // Such paths keep tenants or tests apart, which would share the schema `kvorum`.
     throw refusal(

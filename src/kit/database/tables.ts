@@ -16,6 +16,16 @@ export const FENCE_TABLE = 'kvorum_fence';
 export const DEFAULT_SCHEMA = 'kvorum';
 
 /**
+ * SQL condition: the schema `kvorum` would come first on the default search path, `"$user",
+ * public`. A `create table if not exists orders` would then hide `public.orders` by an empty table.
+ */
+export const HIDES_TABLES = `current_user = '${DEFAULT_SCHEMA}' and current_schema() = 'public'
+    and strpos(current_setting('search_path'), '$user') > 0`;
+export const HIDES_TABLES_MESSAGE =
+  `the user ${DEFAULT_SCHEMA} has the schema of its name on its search path, so tables in that schema would hide ` +
+  'those in public. Name another schema for the tables of the kit with the option schema, for example kvorum_kit';
+
+/**
  * PL/pgSQL that makes the start of 0.10.0 fail, which would create a second set of tables on the
  * search path. No table can have the name of a type, and the tools that drop unknown tables leave
  * a domain alone.
@@ -142,6 +152,9 @@ export function kitTableStatements(
   const choice =
     schema === undefined
       ? `if to_regclass('kit_outbox') is null and coalesce(current_schema(), 'public') = 'public' then
+if ${HIDES_TABLES} then
+  raise '${HIDES_TABLES_MESSAGE}';
+end if;
 ${RESERVE_NAME}
 ${entering(DEFAULT_SCHEMA)}
 end if;`

@@ -260,6 +260,25 @@ export function tenantSuite(url: () => string): void {
     expect(await schemasOf(admin)).toEqual(['kvorum']);
   });
 
+  test('the schema kvorum does not hide the tables of a program whose user has that name', async () => {
+    const admin = await newPool('create role kvorum login superuser');
+    const url = Object.assign(new URL(admin.options.connectionString!), { username: 'kvorum' });
+    const pool = new pg.Pool({ connectionString: url.href });
+    onTestFinished(() => pool.end());
+    const createOrders = (): Promise<unknown> => pool.query('create table if not exists orders (id text)');
+    await createOrders();
+    await pool.query("insert into orders values ('paid')");
+    const results = [
+      await postgres(pool).createTables().catch(String),
+      await pool.query(kitTableStatements('postgres').join(';')).catch(String),
+    ];
+    await createOrders();
+    expect((await pool.query('select id from orders')).rows).toEqual([{ id: 'paid' }]);
+    expect(results).toEqual(results.map(() => expect.stringContaining('option schema') as unknown));
+    await postgres(pool, { schema: 'kvorum_kit' }).createTables();
+    expect(await schemasOf(admin)).toEqual(['kvorum_kit']);
+  });
+
   test('the last release never creates a second set of tables', needs(history(LAST_RELEASE.commit)), async () => {
     const released = releasedVersion(LAST_RELEASE.commit);
     onTestFinished(() => released.remove());
