@@ -298,6 +298,15 @@ export class ServerContext {
     return { tokenIssuer: lineId, nowMs: Math.round(nowMs) };
   }
 
+  /**
+   * Throws ERR_UNAUTHENTICATED if the listener has closed since it admitted this caller without
+   * credentials. A policy that is no longer enforced would permit that caller everything.
+   */
+  checkStillOpen(caller: Caller | null, socket: Socket): void {
+    if (caller !== ANONYMOUS || this.#admitsAnonymous(socket)) return;
+    throw new KvorumError('ERR_UNAUTHENTICATED', `this request needs a token: ${CLOSED_LISTENER}`);
+  }
+
   #admitsAnonymous(socket: Socket): boolean {
     return this.listeners.admitsAnonymous((socket as Partial<TLSSocket>).encrypted === true);
   }

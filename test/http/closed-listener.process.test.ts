@@ -179,6 +179,39 @@ test('a node that nobody can call says why, and is ready once it has a policy', 
   expect(await send(`${node.url}/readyz`)).toEqual([200, 'ok\n']);
 });
 
+const SECRET_KEY = Buffer.from('secret').toString('base64');
+
+test.for([
+  ['/v1/txn', '', { then: [{ get: { key: 'secret' } }] }],
+  ['/v3/kv/range', '', { key: SECRET_KEY }],
+  ['/v3/watch', '{"progress_request":{}}', { create_request: { key: SECRET_KEY, start_revision: 1 } }],
+] as const)(
+  'an open request to %s gains no access if the policy is no longer enforced',
+  async ([path, first, rest]) => {
+    const node = await startMember(ALL_INTERFACES, { enforce: true, principals: ANONYMOUS });
+    await node.put('secret', 'caviar');
+    const headers = { 'content-type': 'application/json', expect: '100-continue' };
+    const request = http.request(node.url + path, { method: 'POST', agent: false, headers });
+    onTestFinished(() => void request.on('error', () => undefined).destroy());
+    const responded = once(request, 'response') as Promise<[http.IncomingMessage]>;
+    await once(request, 'continue');
+    if (first !== '') {
+      request.write(first);
+      await responded;
+    }
+    await accessOf(node)!.apply({ enforce: false, principals: ANONYMOUS });
+    request.end(JSON.stringify(rest));
+    let received = '';
+    const value = /caviar|Y2F2aWFy/u;
+    for await (const chunk of (await responded)[0]) {
+      received += String(chunk);
+      if (value.test(received) || received.includes('"canceled"')) break;
+    }
+    expect(received).not.toMatch(value);
+    expect(received).toMatch(/token|user name is empty/u);
+  },
+);
+
 test('a client of etcd logs in with a password, although the policy is open', async () => {
   const node = await startMember(ALL_INTERFACES, CLOSED_POLICIES['an open policy of etcd']);
   await accessOf(node)!.edit({ subject: {}, apply: (policy) => policy, password: { name: 'root', text: 'right' } });

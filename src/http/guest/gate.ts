@@ -135,6 +135,7 @@ class GuestPass extends Pass<Route> implements GatePass {
   holdWatch(): () => void {
     const context = this.server;
     const { watches } = this.route;
+    context.checkStillOpen(this.caller, this.#request.socket);
     // A wait would hold up the cancellations behind this request on its stream.
     if (watches.total >= context.maxWatches) throw context.shed('watches');
     const release = this.#holdShare(watches, context.maxWatches - watches.total);

@@ -112,8 +112,12 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
     return null;
   }
 
-  /** Runs a part of the request for its caller, whose permissions the node checks. */
+  /**
+   * Runs a part of the request for its caller, whose permissions the node checks. Throws
+   * ERR_UNAUTHENTICATED if the listener has closed meanwhile, for example during a slow body.
+   */
   run<T>(task: () => T): T {
+    this.server.checkStillOpen(this.caller, this.#socket);
     const span = this.#span;
     const origin = this.#origin;
     const traced = span === null ? task : () => runInSpan(span, task);
