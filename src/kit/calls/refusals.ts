@@ -1,6 +1,6 @@
 /**
- * Errors of limits and circuit breakers on this side, and of a full store. A step or handler that
- * gets one has not had its turn, so this does not count as an attempt.
+ * Errors of limits and circuit breakers on this side. A step or handler that gets one has not had
+ * its turn, so this does not count as an attempt.
  */
 import { KvorumError, type ErrorCode } from '../../errors.ts';
 
@@ -18,10 +18,5 @@ export function refuserOf(error: unknown): string | undefined {
 
 /** Whether a breaker or limit on this side has refused a call. */
 export function isRefusal(error: unknown): error is KvorumError {
-  return (KvorumError.is(error) && REFUSALS.has(error.code)) || isFullStore(error);
-}
-
-/** False for the other causes of ERR_QUOTA, such as a deletion that is too large. */
-export function isFullStore(error: unknown): error is KvorumError {
-  return KvorumError.is(error, 'ERR_QUOTA') && 'quotaBytes' in error.details;
+  return KvorumError.is(error) && REFUSALS.has(error.code);
 }

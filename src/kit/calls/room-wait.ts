@@ -9,9 +9,9 @@ import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
 import type { Client, Guard } from '../../client/index.ts';
 import { onBehalfOf } from '../../client/txn.ts';
+import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 import { currentAttempt } from './attempt-calls.ts';
-import { isFullStore } from './refusals.ts';
 
 type RoomContext = Pick<KitContext, 'keys' | 'environment'>;
 
@@ -35,7 +35,7 @@ export async function withRoom<T>(
     try {
       return await write(run);
     } catch (error) {
-      if (!isFullStore(error) || error.outcome !== 'none') throw error;
+      if (!lacksRoom(error)) throw error;
       if (run !== undefined) {
         if (backoff === undefined) attempt.step.report(error);
         backoff ??= new Backoff(context.environment, BACKOFF);
@@ -48,6 +48,11 @@ export async function withRoom<T>(
       run = context.keys.run(flow, id);
     }
   }
+}
+
+/** False for the other causes of ERR_QUOTA, such as a deletion that is too large. */
+function lacksRoom(error: unknown): boolean {
+  return KvorumError.is(error, 'ERR_QUOTA') && error.outcome === 'none' && 'quotaBytes' in error.details;
 }
 
 /** Returns the conditions that give a transaction the share of a run. */

@@ -109,3 +109,13 @@ test.for([
   await makeRoom();
   expect([await state(), await cluster.run(client.get('booking'))]).toEqual(['failed', null]);
 });
+
+test('a step with attempts: 1 does not pay again if a full store refuses the write of another client', async () => {
+  const booking: { write?: () => Promise<unknown> } = {};
+  const { promise: isFull, resolve } = Promise.withResolvers<void>();
+  const { cluster, client, counts, state } = await callInFullStore(() => isFull.then(() => booking.write!()));
+  booking.write = () => client.put('booking', LARGE);
+  resolve();
+  await cluster.advance('1m');
+  expect([counts.attempts, await state()]).toEqual([1, 'failed']);
+});
