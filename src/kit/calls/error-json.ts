@@ -78,7 +78,10 @@ function storedCause(error: Fields, room: number, causes: number): StoredError |
   let cause = causes === 0 ? null : nextCause(error);
   if (cause === null) return null;
   for (let depth = 0; causes === 1 && depth < MAX_DEPTH; depth++) cause = nextCause(cause) ?? cause;
-  const message = ownMessage(cause).slice(0, Math.max(room, MAX_KEPT));
+  const whole = ownMessage(cause);
+  // The error of `httpClient` is recognized by having the message of its cause.
+  const isRepeated = causes === MAX_CAUSES && KvorumError.is(cause) && whole === ownMessage(error);
+  const message = isRepeated ? whole : whole.slice(0, Math.max(room, MAX_KEPT));
   return { ...stored(cause, room - message.length, causes - 1), message };
 }
 

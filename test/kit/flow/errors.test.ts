@@ -150,6 +150,12 @@ test('a stored error has only well-formed texts without NUL, wherever it is cut'
   expect(storedError(new Error(String.raw`C:\u0000`)).message).toBe(String.raw`C:\u0000`);
 });
 
+test('the error of a response keeps the message of its cause, even if its own fields are long', () => {
+  const cause = new KvorumError('ERR_HTTP_RESPONSE', 'status 401: '.padEnd(300, 'x'), { details: { status: 401 } });
+  const error = Object.assign(new NonRetryableError(cause.message, { cause }), { order: 'x'.repeat(3950) });
+  expect(restoredError(storedError(error)).cause).toMatchObject({ message: cause.message, details: { status: 401 } });
+});
+
 test('the innermost of many causes is stored', () => {
   let error = new Error('ECONNREFUSED');
   for (let i = 0; i < 10; i++) error = new Error(`layer ${i}`, { cause: error });
