@@ -34,6 +34,9 @@ const KEPT: ReadonlySet<string> = new Set(['code', 'status', 'statusCode', 'outc
 /** Longest text of such a field, in characters. */
 const MAX_KEPT = 100;
 
+/** Names of the classes of JavaScript and of Kvorum, which no program has chosen. */
+const BASE_NAME = /^(?:Aggregate|Eval|Range|Reference|Syntax|Type|URI|Kvorum|NonRetryable)?Error$/u;
+
 /** An escaped backslash, or the escape of NUL or of half of a surrogate pair. */
 const ESCAPE = /\\\\|\\u(?:0000|d[89a-f][\da-f]{2})/gu;
 
@@ -108,14 +111,10 @@ function ownMessage(error: unknown): string {
 function nameOf(error: Fields): string {
   const { name } = error;
   if (typeof name !== 'string') return 'Error';
-  const classes: unknown[] = [];
-  for (let each: unknown = Object.getPrototypeOf(error); isObject(each); each = Object.getPrototypeOf(each)) {
-    classes.push(each.constructor?.name);
-  }
-  const [own] = classes;
-  // This name decides the class of the restored error.
-  if (name === 'CancelledError' || own === 'CancelledError') return name;
-  return typeof own === 'string' && own !== '' && classes.includes(name) ? own : name;
+  const own: unknown = error.constructor?.name;
+  // That name would decide the class of the restored error.
+  if (typeof own !== 'string' || own === '' || own === 'CancelledError') return name;
+  return error instanceof Error && own !== 'Error' && BASE_NAME.test(name) ? own : name;
 }
 
 function fieldsOf(error: Fields): Fields {

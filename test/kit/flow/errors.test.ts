@@ -127,11 +127,16 @@ test('an error of a subclass keeps the name of its class, unless it has set a na
   class Named extends Error {
     override name = 'Other';
   }
+  class Declined extends Error {
+    override name = 'Declined';
+  }
+  class CardExpired extends Declined {}
   class Withdrawn extends CancelledError {}
   const errors = [new OutOfStock(''), new Late(''), new Named(''), new Withdrawn(''), new TypeError('')];
   const restored = errors.map((error) => restoredError(storedError(restoredError(storedError(error)))));
   expect(restored.map(({ name }) => name)).toEqual(['OutOfStock', 'Late', 'Other', 'CancelledError', 'TypeError']);
   expect(NonRetryableError.is(restored[0])).toBe(true);
+  expect(storedError(new CardExpired('')).name).toBe('Declined');
 });
 
 test('a stored error has only well-formed texts without NUL, wherever it is cut', async () => {
