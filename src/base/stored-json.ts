@@ -27,8 +27,8 @@ let isWriting = false;
  * as a function, a `Map` or `NaN`. Dates become text, and undefined properties are left out. `what`
  * names the value in the error.
  */
-export function jsonText(what: string, value: unknown): string {
-  const { text, lost } = stringify(what, value, (part) => part);
+export function jsonText(what: string, value: unknown, convert = (part: unknown): unknown => part): string {
+  const { text, lost } = stringify(what, value, convert);
   if (lost[0] !== undefined) throw lossError(what, lost[0]);
   return text;
 }

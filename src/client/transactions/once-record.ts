@@ -54,7 +54,11 @@ export function resultOf({ key, request }: Omit<OnceRecord, 'ttlMs'>, stored: St
 
 /** Ignores the order of fields. Stored records have this hash, so it must never change. */
 export function hashOf(request: unknown): string {
-  const sorted: unknown = JSON.parse(jsonText('once.request', request), (_, part: unknown) =>
+  // The JSON of a `Buffer` has all its bytes, and a request is never read back.
+  const text = jsonText('once.request', request, (part) =>
+    ArrayBuffer.isView(part) ? ((part as { toJSON?(): unknown }).toJSON?.() ?? part) : part,
+  );
+  const sorted: unknown = JSON.parse(text, (_, part: unknown) =>
     typeof part === 'object' && part !== null && isPlainObject(part)
       ? Object.fromEntries(Object.entries(part).toSorted(([a], [b]) => (a < b ? -1 : 1)))
       : part,

@@ -1,6 +1,7 @@
 /** `once` means the same in each call, and its records last as long as the data that they guard. */
 import { describe, expect, onTestFinished, test } from 'vitest';
 
+import { hashOf } from '../../../src/client/transactions/once-record.ts';
 import { put, type CallOptions, type Client, type KeyTransaction } from '../../../src/client/index.ts';
 import { RECORD_LEASES_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { begin, clusterOfToday, originOf, save } from '../../support/simulated-backup.ts';
@@ -115,4 +116,10 @@ describe('below its feature level', () => {
     await shop.cluster.run(shop.other.revoke(id));
     expect(await shop.stored('once/a')).toBeNull();
   });
+});
+
+test('a Buffer as the request has the hash of its JSON, which stored records have', () => {
+  const body = Buffer.from('{"amount":30}');
+  expect(hashOf({ body })).toBe(hashOf({ body: body.toJSON() }));
+  expect(hashOf(body)).not.toBe(hashOf(Buffer.from('{"amount":31}')));
 });
