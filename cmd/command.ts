@@ -191,7 +191,8 @@ export function buildCommand<O extends Options>(
 
 /** Refuses a command that would call the default endpoints, although there are cells. */
 function refuseCells({ values, given }: Resolved<Options>, { environment }: Context): void {
-  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints')) return;
+  // With the id of its cluster, `access token` signs without a node.
+  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints') || given.has('cluster')) return;
   if (readVariable(environment, 'KVORUM_CELLS') === undefined) return;
   throw new UsageError(
     'KVORUM_CELLS is set, but this command calls only one cluster: choose a cell with --endpoints "$(kvorum cells of NAME)"',
