@@ -99,10 +99,10 @@ describe('over HTTP', () => {
     const cluster = await Cluster.prepare({ nodes: 1 });
     const node = cluster.node('n1');
     const file = path.join(cluster.directory, 'token');
-    await writeFile(file, 'open-sesame\n');
+    await writeFile(file, 'open-sesame-for-this-test\n');
     await node.restart(['--http-token-file', file]);
     expect(summary(await node.api.put('a', 'x'))).toEqual([401, 'ERR_UNAUTHENTICATED']);
-    const headers = { authorization: 'Bearer open-sesame' };
+    const headers = { authorization: 'Bearer open-sesame-for-this-test' };
     expect((await node.api.put('a', 'x', { headers })).status).toBe(200);
     expect((await node.api.call('GET', '/livez')).status).toBe(200);
   });
