@@ -15,9 +15,16 @@ import type { ServeOptions } from './options.ts';
 
 const OPEN_VARIABLE = 'KVORUM_HTTP_OPEN';
 
-const NOBODY_CAN_CALL =
-  'the HTTP API listens beyond loopback, and refuses every caller, because the node has neither an HTTP token nor ' +
-  `an access policy. Set --http-token-file or http.token, apply a policy, or set ${OPEN_VARIABLE}=true to serve everybody`;
+/** An agent checks no access tokens, so a policy does not help there. */
+function nobodyCanCall(isAgent: boolean): string {
+  const [lack, advice] = isAgent
+    ? ['the agent has no HTTP token', '']
+    : ['the node has neither an HTTP token nor an access policy', ' apply a policy,'];
+  return (
+    `the HTTP API listens beyond loopback, and refuses every caller, because ${lack}. Set --http-token-file or ` +
+    `http.token,${advice} or set ${OPEN_VARIABLE}=true to serve everybody`
+  );
+}
 
 export class ListenerGuard {
   /** Whether other machines can connect to each listener. */
@@ -51,7 +58,7 @@ export class ListenerGuard {
    * callers; otherwise null. Logs the reason when it appears.
    */
   problem(): string | null {
-    const problem = this.#refusesEverybody() ? NOBODY_CAN_CALL : null;
+    const problem = this.#refusesEverybody() ? nobodyCanCall(this.#access === null) : null;
     if (problem !== null && this.#lastProblem === null) this.#options.logger?.error({}, `node not ready: ${problem}`);
     return (this.#lastProblem = problem);
   }
