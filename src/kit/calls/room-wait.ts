@@ -6,8 +6,9 @@
  * write is repeated in the name of its run, which gives it that run's share of the reserve.
  */
 import { Backoff } from '../../base/backoff.ts';
+import { durationMs } from '../../base/duration-option.ts';
 import { pause } from '../../base/environment.ts';
-import type { Client, Guard } from '../../client/index.ts';
+import type { CallOptions, Client, Guard } from '../../client/index.ts';
 import { onBehalfOf } from '../../client/txn.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
@@ -20,15 +21,18 @@ const BACKOFF = { baseMs: 100, maxMs: 5000 };
 
 /**
  * Calls `write`, and in a step or undo repeats it while the store is full. A repetition gets the
- * key of the run. The wait ends with the attempt, because a later write could follow the undo.
+ * key of the run. The wait ends with the attempt, because a later write could follow the undo. If
+ * the caller has given a `timeout`, the wait also ends after that time, with the last refusal.
  */
 export async function withRoom<T>(
   context: RoomContext,
   write: (run?: string) => Promise<T>,
-  signal?: AbortSignal,
+  { signal, timeout }: Pick<CallOptions, 'signal' | 'timeout'> = {},
 ): Promise<T> {
   const attempt = currentAttempt();
   if (attempt === undefined) return await write();
+  const { environment } = context;
+  const endsAt = timeout === undefined ? Infinity : environment.now() + durationMs('timeout', timeout);
   let run: string | undefined;
   let backoff: Backoff | undefined;
   for (;;) {
@@ -38,12 +42,12 @@ export async function withRoom<T>(
       if (!lacksRoom(error)) throw error;
       if (run !== undefined) {
         if (backoff === undefined) attempt.step.report(error);
-        backoff ??= new Backoff(context.environment, BACKOFF);
+        backoff ??= new Backoff(environment, BACKOFF);
         const ends = signal === undefined ? attempt.step.signal : AbortSignal.any([attempt.step.signal, signal]);
-        await pause(context.environment, backoff.next(), ends);
+        await pause(environment, Math.max(0, Math.min(backoff.next(), Math.ceil(endsAt - environment.now()))), ends);
         ends.throwIfAborted();
       }
-      if (attempt.hasEnded || attempt.step.isAbandoned()) throw error;
+      if (attempt.hasEnded || attempt.step.isAbandoned() || environment.now() >= endsAt) throw error;
       const { flow, id } = attempt.scope.caller;
       run = context.keys.run(flow, id);
     }
@@ -66,6 +70,6 @@ export function txnWithRoom(context: RoomContext & Pick<KitContext, 'client'>): 
     withRoom(
       context,
       (run) => context.client.txn({ ...transaction, if: [...(transaction.if ?? []), ...namingRun(run)] }, options),
-      options?.signal,
+      options,
     );
 }

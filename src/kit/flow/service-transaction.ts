@@ -102,7 +102,7 @@ export class ServiceTransactions {
       checkFunction('work', work);
       const commit = (run?: string): Promise<T> =>
         client.transactForKit((tx, attempt) => call(tx, attempt, run), options, keys.onceRecords);
-      const result = await withRoom(this.#context, commit, options.signal);
+      const result = await withRoom(this.#context, commit, options);
       const once = keyOf(options);
       // A record of 0.8.0 does not tell what its transaction has done.
       const { effect = 'keys and items', writtenAt: revision } = last!;

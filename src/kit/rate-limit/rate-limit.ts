@@ -104,7 +104,12 @@ export class RateLimit {
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
-    await asWait(withRoom(this.#context, (run) => this.#wait({ isPatient: true, run }, timeoutMs, signal), signal));
+    const wait = (run?: string): Promise<boolean> => this.#wait({ isPatient: true, run }, timeoutMs, signal);
+    const permit = withRoom(this.#context, wait, { signal, timeout: options.timeout }).catch((error: unknown) => {
+      // Unlike ERR_QUOTA, this error does not use up an attempt of the step.
+      throw ofStep !== undefined && KvorumError.is(error, 'ERR_QUOTA') ? this.#noPermit(error) : error;
+    });
+    await asWait(permit);
   }
 
   /** Resolves with true if there is a permit now. Does not wait for the next interval. */
@@ -136,7 +141,9 @@ export class RateLimit {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => waiter.settle(signal!.reason as Error);
       const cancel =
-        timeoutMs === Infinity ? () => undefined : environment.after(timeoutMs, () => waiter.settle(this.#late()));
+        timeoutMs === Infinity
+          ? () => undefined
+          : environment.after(timeoutMs, () => waiter.settle(this.#failure ?? this.#noPermit()));
       const waiter: Waiter = {
         isPatient,
         run,
@@ -155,11 +162,11 @@ export class RateLimit {
     });
   }
 
-  #late(): KvorumError {
-    if (this.#failure !== null) return this.#failure;
+  #noPermit(cause?: KvorumError): KvorumError {
     const retryAfterMs = Math.max(0, Math.ceil(this.#window.endsBefore(this.#intervalMs) - this.#now()));
     const what = `${this.#limit} in ${this.#intervalMs} ms`;
     return new KvorumError('ERR_RATE_LIMITED', `no permit of ${JSON.stringify(this.name)} (${what}) in time`, {
+      ...(cause && { cause }),
       details: { refusedBy: `limit ${this.name}`, ...(Number.isFinite(retryAfterMs) && { retryAfterMs }) },
     });
   }

@@ -74,6 +74,13 @@ test.for(Object.keys(CALLS))('%s beyond that share waits for room within its att
   expect([await state(), counts.attempts]).toEqual(['finished', 1]);
 });
 
+test('a transaction with a timeout of its own stops waiting, and its step can go on', async () => {
+  const codes: unknown[] = [];
+  const book = (shop: Service) => shop.transact((tx) => tx.put('booking', LARGE), { timeout: '2s' });
+  const { state } = await callInFullStore((shop) => book(shop).catch(({ code }: KvorumError) => codes.push(code)));
+  expect([await state(), codes]).toEqual(['finished', ['ERR_QUOTA']]);
+});
+
 test('a call outside of a step is refused at once', async () => {
   const { app } = await callInFullStore(() => Promise.resolve());
   await expect(app.run(({ shop }) => CALLS.transact(shop, 'x'.repeat(3000)))).rejects.toMatchObject({
