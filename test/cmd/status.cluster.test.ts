@@ -19,6 +19,7 @@ test.each([
   };
   const state = {
     failure: null,
+    httpProblem: null,
     phase: 'running',
     joined: { clusterId: '7', replica, stalls: { reason: null }, members: {}, voterLinks: { reason: null } },
   };

@@ -278,7 +278,7 @@ test('a body that is not a JSON object, not JSON, or too large', async () => {
   }
   expect(await ask('{}', 'text/json')).toEqual([415, 'ERR_UNSUPPORTED_MEDIA_TYPE']);
   const deep = `{"if":${'['.repeat(100_000)}${']'.repeat(100_000)}}`;
-  expect(await ask(deep)).toEqual([400, 'ERR_INVALID_ARGUMENT']);
+  expect(await ask(deep)).toEqual([413, 'ERR_TOO_LARGE']);
   // A value of the maximum size is accepted, even in the longest JSON notation.
   const longest = `{"then":[{"put":{"key":"a","value":"${'\\u0001'.repeat(node.limits.maxValueBytes)}"}}]}`;
   expect(await ask(longest)).toEqual([200, undefined]);

@@ -49,7 +49,9 @@ test('an undo that wraps the error waits as well, and operators see why', async 
   const outcome = outcomeOf(app, '1');
   await cluster.advance('10s');
   const { runs } = await cluster.run(listRuns(cluster.client(), 'orders', { limit: 1, now: 0 }));
-  expect(runs).toMatchObject([{ reason: expect.stringMatching(/^the undo of charge has not .*: no refund$/u) }]);
+  expect(runs).toMatchObject([
+    { reason: expect.stringMatching(/^the undo of charge has not .*: no refund: .* has status 429$/u) },
+  ]);
   expect(await cluster.run(outcome, 130_000)).toMatchObject({ message: 'no courier' });
   expect(calls).toHaveLength(2);
 });
