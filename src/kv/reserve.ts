@@ -65,7 +65,8 @@ const HALFWAY_BYTES = 2048;
 export function shareOf(writes: Writes, growth: Growth, index: KeyIndex): number {
   const { compare = [] } = writes;
   const others = compare.filter((each) => !namesCaller(each));
-  const ofKeys = shareOfKeys({ ...writes, compare: others }, growth, index, RESERVED_START);
+  const least = writes.isOfOwner === true && beginsTurn(growth, index) ? SHARES.loop : SHARES.none;
+  const ofKeys = Math.max(least, shareOfKeys({ ...writes, compare: others }, growth, index, RESERVED_START));
   const callers = compare.flatMap((each) => (namesCaller(each) && 'key' in each ? [each.key] : []));
   if (callers.length === 0) return ofKeys;
   return Math.max(ofKeys, Math.min(...callers.map((run) => shareOfStep(run, index))));
@@ -73,6 +74,16 @@ export function shareOf(writes: Writes, growth: Growth, index: KeyIndex): number
 
 export function shareAtLevel10(writes: Writes, growth: Growth, index: KeyIndex): number {
   return shareOfKeys(writes, growth, index, OF_CLUSTER_BELOW_11);
+}
+
+/**
+ * Whether a run whose record was replaced takes a message and starts a child, as a loop does in
+ * each round. If its share fell with the length of its queue, the last runs could not start.
+ */
+function beginsTurn({ created, deleted }: Growth, index: KeyIndex): boolean {
+  const run = created.find((key) => key.endsWith(FAMILY_MARK))?.slice(0, -FAMILY_MARK.length);
+  if (run === undefined || (presentVersion(index, run)?.version ?? 0) < 2) return false;
+  return created.every((key) => runOf(key) === run) && deleted.values().some((key) => key.startsWith(`${run}m/`));
 }
 
 /** Recognizes the condition `onBehalfOf` of src/client/txn.ts, which always holds. */

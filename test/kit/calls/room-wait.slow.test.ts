@@ -3,7 +3,15 @@ import { expect, onTestFinished, test } from 'vitest';
 import { z } from 'zod';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { service, topic, type Flow, type Service, type StepOptions } from '../../../src/kit/index.ts';
+import {
+  oneAtATime,
+  service,
+  topic,
+  type Flow,
+  type Service,
+  type ServiceOptions,
+  type StepOptions,
+} from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 
 const other: Flow<string, void> = { name: 'other' };
@@ -125,4 +133,35 @@ test('a step with attempts: 1 does not pay again if a full store refuses the wri
   resolve();
   await cluster.advance('1m');
   expect([counts.attempts, await state()]).toEqual([1, 'failed']);
+});
+
+test('a queue drains to its last run, although its records and results outgrow its messages', async () => {
+  const cluster = await simCluster({ seed: 7, nodes: 1, store: { quotaBytes: 2 ** 21 } });
+  onTestFinished(() => cluster.close());
+  const start = async (given: ServiceOptions) => {
+    const shop = service('shop', given);
+    const payout = shop.flow('payout', async (run, _note: string) => {
+      if (run.id === '0') await run.waitFor('go');
+      await run.step('book', ({ key }) => shop.transact((tx) => tx.add('paid', 1), { once: key }));
+      return 'x'.repeat(500);
+    });
+    const payouts = oneAtATime('payouts', payout);
+    shop.flow(payouts, payouts.loop);
+    await shop.start();
+    return { shop, payout, payouts };
+  };
+  const app = await cluster.startProcess(start);
+  await cluster.advance('10s');
+  const client = cluster.client();
+  await app.run(({ shop, payouts }) => payouts.add(shop, 'warm-up', 'first', ''));
+  await cluster.advance('5s');
+  for (let count = 0; count < 50; count++)
+    await app.run(({ shop, payouts }) => payouts.add(shop, 'seller', String(count), 'x'.repeat(1000)));
+  for (let size = 200_000, count = 0; size >= 100; count++) {
+    const error = await cluster.run(client.put(`data/${count}`, 'x'.repeat(size)).catch((reason: unknown) => reason));
+    if (KvorumError.is(error, 'ERR_QUOTA')) size >>= 1;
+  }
+  await app.run(({ shop, payout }) => shop.send(payout, '0', 'go'));
+  await cluster.advance('1m');
+  expect(await cluster.run(client.get('paid'))).toMatchObject({ value: '51' });
 });
