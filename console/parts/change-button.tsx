@@ -33,7 +33,7 @@ interface DialogProps extends Props {
 /** Raises the feature level after all members were upgraded. */
 const FINISH_UPGRADE = 'kvorum upgrade --finish';
 
-/** Stands in place of the buttons of an item while changes are not allowed. */
+/** Hint that replaces the buttons of an item in read-only mode. */
 export function ReadOnlyHint(): JSX.Element | null {
   if (minutesLeft.value !== null) return null;
   return (

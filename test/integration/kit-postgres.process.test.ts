@@ -45,7 +45,7 @@ describe('PostgreSQL', needs('postgres'), () => {
 
   beforeAll(async () => {
     server = await PostgresServer.start();
-    // The tests name the tables without a schema. Those of tenants.ts cover the schema `kvorum`.
+    // These tests name the tables without a schema. The file tenants.ts tests the schema `kvorum`.
     await open().query(kitTableStatements('postgres', { schema: 'public' }).join(';'));
   });
 

@@ -28,7 +28,7 @@ interface Order {
   readonly call: Call;
 }
 
-/** What a step asks of the kit. */
+/** Name of the call that a step makes through the kit. */
 type Call = keyof typeof CALLS;
 
 const CALLS = {
