@@ -33,6 +33,8 @@ export interface AccessAnswer {
 export interface Caller extends Principal {
   /** When its token expires, milliseconds since the epoch. Unset for a caller without a token. */
   readonly expiresMs?: number;
+  /** Only an enforced policy has admitted this caller, so its access ends with the enforcement. */
+  readonly needsEnforcement?: boolean;
 }
 
 /** Change of a part of the policy. */

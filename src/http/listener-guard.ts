@@ -47,10 +47,15 @@ export class ListenerGuard {
   /** `isSecure`: the caller uses the HTTPS listener. The access policy still applies to it. */
   admitsAnonymous(isSecure: boolean): boolean {
     if (this.#options.token !== undefined) return false;
-    if (this.#isOpened || this.beyondLoopback.get(isSecure ? 'https' : 'http') === false) return true;
+    if (this.isOpen(isSecure)) return true;
     // A member that awaits the policy may replay an older one.
     const policy = this.#access?.awaitsPolicy === true ? null : this.#access?.policy();
     return policy?.enforce === true && rulesOf(policy, 'anonymous') !== null;
+  }
+
+  /** Whether the listener admits callers without credentials even if no policy is enforced. */
+  isOpen(isSecure: boolean): boolean {
+    return this.#isOpened || this.beyondLoopback.get(isSecure ? 'https' : 'http') === false;
   }
 
   /**

@@ -91,6 +91,8 @@ export interface Documents {
 
 /** Caller without a token, in the access policy. */
 const ANONYMOUS: Caller = { name: 'anonymous', tokenId: null };
+/** The same caller at a listener that only the policy has opened. */
+const ANONYMOUS_BY_POLICY: Caller = { ...ANONYMOUS, needsEnforcement: true };
 const ACCESS_TOKEN_PREFIX = 'kva';
 const CLOSED_LISTENER =
   'beyond loopback, a node serves callers without a token only if an enforced policy has the principal anonymous';
@@ -264,7 +266,8 @@ export class ServerContext {
       return caller;
     }
     // Without a policy, a wrong access token counts as none.
-    if ((!isAccessToken || access?.revision === 0) && this.#admitsAnonymous(socket)) return ANONYMOUS;
+    if ((!isAccessToken || access?.revision === 0) && this.#admitsAnonymous(socket))
+      return this.listeners.isOpen(isEncrypted(socket)) ? ANONYMOUS : ANONYMOUS_BY_POLICY;
     if (this.#cannotCheckYet(token, connection.certified)) return null;
     this.#refusals?.record(socket.remoteAddress, () => (isAccessToken ? { reason: access?.whyInvalid(token) } : {}));
     return null;
@@ -303,12 +306,12 @@ export class ServerContext {
    * credentials. A policy that is no longer enforced would permit that caller everything.
    */
   checkStillOpen(caller: Caller | null, socket: Socket): void {
-    if (caller !== ANONYMOUS || this.#admitsAnonymous(socket)) return;
+    if (caller !== ANONYMOUS_BY_POLICY || this.#admitsAnonymous(socket)) return;
     throw new KvorumError('ERR_UNAUTHENTICATED', `this request needs a token: ${CLOSED_LISTENER}`);
   }
 
   #admitsAnonymous(socket: Socket): boolean {
-    return this.listeners.admitsAnonymous((socket as Partial<TLSSocket>).encrypted === true);
+    return this.listeners.admitsAnonymous(isEncrypted(socket));
   }
 
   /** True if the access policy decides on this caller, and a starting node does not have it. */
@@ -371,4 +374,8 @@ export class ServerContext {
 function corsHeaders(origin: string): string[] {
   const headers = ['Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED];
   return origin === '*' ? headers : [...headers, 'Vary', 'Origin'];
+}
+
+function isEncrypted(socket: Socket): boolean {
+  return (socket as Partial<TLSSocket>).encrypted === true;
 }

@@ -341,7 +341,7 @@ export class AccessApi implements NodeAccess {
   permits(needs: readonly Need[]): boolean {
     const caller = currentCaller();
     if (caller === null) return true;
-    if (this.hasExpired(caller)) return false;
+    if (this.hasExpired(caller) || this.#options.gate.hasLostAdmission(caller)) return false;
     const access = this.#options.gate.rules;
     // Tokens are created under a policy, so this node lags.
     if (access === null) return caller.tokenId === null || needs.length === 0;

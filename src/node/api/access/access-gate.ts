@@ -76,8 +76,18 @@ export class AccessGate {
     return expiresMs !== undefined && expiresMs <= this.#recentMs + NEAR_EXPIRY_MS && expiresMs <= this.#wallTime();
   }
 
-  /** Returns the error for a token that has expired or was revoked; null for a valid one. */
+  /**
+   * Whether an enforced policy has admitted this caller, but no policy is enforced now. A lagging
+   * member admits the caller by its old policy, and then reads the newest policy before it refuses
+   * a call. That policy would permit everything.
+   */
+  hasLostAdmission({ needsEnforcement }: Caller): boolean {
+    return needsEnforcement === true && this.#rules()?.enforce !== true;
+  }
+
+  /** Returns the error for a caller whose token or admission has ended; null for a valid caller. */
   ended(caller: Caller): KvorumError | null {
+    if (this.hasLostAdmission(caller)) return lostAdmission(caller);
     if (this.hasExpired(caller)) return ended(caller, 'has expired');
     return this.#rules()?.isRevoked(caller) === true ? ended(caller, 'was revoked') : null;
   }
@@ -86,7 +96,7 @@ export class AccessGate {
   allows(caller: Caller, needs: readonly Need[]): boolean {
     const rules = this.#rules();
     if (rules === null || rules.missing(caller, needs) !== null) return false;
-    return !rules.isRevoked(caller) && !this.hadExpired(caller);
+    return !rules.isRevoked(caller) && !this.hadExpired(caller) && !this.hasLostAdmission(caller);
   }
 
   /** Counts what the policy does not allow. Returns null if that is only counted. */
@@ -119,6 +129,11 @@ function policyText(rules: AccessRules | null): string {
 
 function ended({ name, tokenId }: Principal, how: string): KvorumError {
   return new KvorumError('ERR_FORBIDDEN', `the token ${tokenId} of ${name} ${how}`, { details: { principal: name } });
+}
+
+function lostAdmission({ name }: Principal): KvorumError {
+  const message = 'the access policy is no longer enforced, so this request needs a token';
+  return new KvorumError('ERR_FORBIDDEN', message, { details: { principal: name } });
 }
 
 /** Either this node lags, or the token was made with the secret before the first policy. */
