@@ -18,28 +18,37 @@ type RoomContext = Pick<KitContext, 'keys' | 'environment'>;
 
 /** Each repetition is an entry of the log, but the run should continue soon after there is room. */
 const BACKOFF = { baseMs: 100, maxMs: 5000 };
+/**
+ * Time that a repetition needs beyond the duration of the last write, at most a quarter of the
+ * `timeout`. A write that times out has an unknown outcome, whereas the last refusal is certain.
+ */
+const MARGIN_MS = 1000;
 
 /**
  * Calls `write`, and in a step or undo repeats it while the store is full. A repetition gets the
  * key of the run. The wait ends with the attempt, because a later write could follow the undo. If
- * the caller has given a `timeout`, the wait also ends after that time, with the last refusal.
+ * the caller has given a `timeout`, a repetition gets the rest of that time as `leftMs`. If too
+ * little time is left, the wait ends with the last refusal.
  */
 export async function withRoom<T>(
   context: RoomContext,
-  write: (run?: string) => Promise<T>,
+  write: (run?: string, leftMs?: number) => Promise<T>,
   { signal, timeout }: Pick<CallOptions, 'signal' | 'timeout'> = {},
 ): Promise<T> {
   const attempt = currentAttempt();
   if (attempt === undefined) return await write();
   const { environment } = context;
-  const endsAt = timeout === undefined ? Infinity : environment.now() + durationMs('timeout', timeout);
+  const timeoutMs = timeout === undefined ? Infinity : durationMs('timeout', timeout);
+  const endsAt = environment.now() + timeoutMs;
   let run: string | undefined;
   let backoff: Backoff | undefined;
   for (;;) {
+    const sentAt = environment.now();
     try {
-      return await write(run);
+      return await write(run, run === undefined || timeout === undefined ? undefined : Math.ceil(endsAt - sentAt));
     } catch (error) {
       if (!lacksRoom(error)) throw error;
+      const repeatsUntil = endsAt - (environment.now() - sentAt) - Math.min(MARGIN_MS, timeoutMs / 4);
       if (run !== undefined) {
         if (backoff === undefined) attempt.step.report(error);
         backoff ??= new Backoff(environment, BACKOFF);
@@ -47,7 +56,7 @@ export async function withRoom<T>(
         await pause(environment, Math.max(0, Math.min(backoff.next(), Math.ceil(endsAt - environment.now()))), ends);
         ends.throwIfAborted();
       }
-      if (attempt.hasEnded || attempt.step.isAbandoned() || environment.now() >= endsAt) throw error;
+      if (attempt.hasEnded || attempt.step.isAbandoned() || environment.now() >= repeatsUntil) throw error;
       const { flow, id } = attempt.scope.caller;
       run = context.keys.run(flow, id);
     }
@@ -57,6 +66,11 @@ export async function withRoom<T>(
 /** False for the other causes of ERR_QUOTA, such as a deletion that is too large. */
 function lacksRoom(error: unknown): boolean {
   return KvorumError.is(error, 'ERR_QUOTA') && error.outcome === 'none' && 'quotaBytes' in error.details;
+}
+
+/** Returns the options of a call for its repetition. */
+export function withTimeout<Options extends CallOptions | undefined>(options: Options, leftMs?: number): Options {
+  return leftMs === undefined ? options : { ...options, timeout: leftMs };
 }
 
 /** Returns the conditions that give a transaction the share of a run. */
@@ -69,7 +83,11 @@ export function txnWithRoom(context: RoomContext & Pick<KitContext, 'client'>): 
   return (transaction, options) =>
     withRoom(
       context,
-      (run) => context.client.txn({ ...transaction, if: [...(transaction.if ?? []), ...namingRun(run)] }, options),
+      (run, leftMs) =>
+        context.client.txn(
+          { ...transaction, if: [...(transaction.if ?? []), ...namingRun(run)] },
+          withTimeout(options, leftMs),
+        ),
       options,
     );
 }

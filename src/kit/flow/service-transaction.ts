@@ -11,7 +11,7 @@ import type { KitAttempt, KitEffect } from '../../client/transactions/transactio
 import { checkFunction, KvorumError } from '../../errors.ts';
 import { currentStep, noteWrite } from '../calls/attempt-calls.ts';
 import { noteCommitted, noteRolledBack } from '../calls/once-keys.ts';
-import { withRoom } from '../calls/room-wait.ts';
+import { withRoom, withTimeout } from '../calls/room-wait.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { marksOf, throwIfMoved } from '../cells/moved-mark.ts';
 import { QUEUED_MESSAGE } from './loops/loop-messages.ts';
@@ -100,8 +100,8 @@ export class ServiceTransactions {
     };
     try {
       checkFunction('work', work);
-      const commit = (run?: string): Promise<T> =>
-        client.transactForKit((tx, attempt) => call(tx, attempt, run), options, keys.onceRecords);
+      const commit = (run?: string, leftMs?: number): Promise<T> =>
+        client.transactForKit((tx, attempt) => call(tx, attempt, run), withTimeout(options, leftMs), keys.onceRecords);
       const result = await withRoom(this.#context, commit, options);
       const once = keyOf(options);
       // A record of 0.8.0 does not tell what its transaction has done.

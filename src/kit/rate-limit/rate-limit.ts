@@ -104,7 +104,8 @@ export class RateLimit {
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
-    const wait = (run?: string): Promise<boolean> => this.#wait({ isPatient: true, run }, timeoutMs, signal);
+    const wait = (run?: string, leftMs = timeoutMs): Promise<boolean> =>
+      this.#wait({ isPatient: true, run }, leftMs, signal);
     const permit = withRoom(this.#context, wait, { signal, timeout: options.timeout }).catch((error: unknown) => {
       // Unlike ERR_QUOTA, this error does not use up an attempt of the step.
       throw ofStep !== undefined && KvorumError.is(error, 'ERR_QUOTA') ? this.#noPermit(error) : error;

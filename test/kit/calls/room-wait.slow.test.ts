@@ -10,6 +10,7 @@ import {
   type Flow,
   type Service,
   type ServiceOptions,
+  type ServiceTransaction,
   type StepOptions,
 } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
@@ -36,7 +37,10 @@ const SMALL_CALLS = {
 const LARGE = 'x'.repeat(30_000);
 
 /** Fills the store, and lets a step of an open run make the call. */
-async function callInFullStore(call: (shop: Service) => Promise<unknown>, options: StepOptions<void> = {}) {
+async function callInFullStore(
+  call: (shop: Service, now: () => number) => Promise<unknown>,
+  options: StepOptions<void> = {},
+) {
   const cluster = await simCluster({ seed: 7, nodes: 1, store: { quotaBytes: 2 ** 21 } });
   onTestFinished(() => cluster.close());
   const counts = { attempts: 0 };
@@ -45,7 +49,10 @@ async function callInFullStore(call: (shop: Service) => Promise<unknown>, option
     shop.flow(other, () => undefined);
     const order = shop.flow('order', async (run) => {
       await run.waitFor('go');
-      await run.step('book', async () => void (counts.attempts++, await call(shop)), { attempts: 1, ...options });
+      await run.step('book', async () => void (counts.attempts++, await call(shop, () => cluster.now)), {
+        attempts: 1,
+        ...options,
+      });
     });
     await shop.start();
     return { shop, order };
@@ -87,6 +94,22 @@ test('a transaction with a timeout of its own stops waiting, and its step can go
   const book = (shop: Service) => shop.transact((tx) => tx.put('booking', LARGE), { timeout: '2s' });
   const { state } = await callInFullStore((shop) => book(shop).catch(({ code }: KvorumError) => codes.push(code)));
   expect([await state(), codes]).toEqual(['finished', ['ERR_QUOTA']]);
+});
+
+test('a repeated transaction gets only the rest of its timeout', async () => {
+  const ends: unknown[] = [];
+  const book = async (shop: Service, now: () => number): Promise<void> => {
+    const began = now();
+    const work = async (tx: ServiceTransaction): Promise<void> => {
+      if (now() - began > 2000) await new Promise(() => undefined);
+      tx.put('booking', LARGE);
+    };
+    await shop
+      .transact(work, { timeout: '10s' })
+      .catch(({ outcome }: KvorumError) => ends.push(outcome, now() - began));
+  };
+  await callInFullStore(book);
+  expect(ends).toEqual(['none', expect.closeTo(10_000, -2)]);
 });
 
 test('a call outside of a step is refused at once', async () => {
