@@ -1,6 +1,7 @@
 /** Requests to a bucket and to the sources of its credentials, which are mocks on loopback. */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
+import https from 'node:https';
 import path from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -36,6 +37,20 @@ async function* fileOf(...parts: readonly Buffer[]): AsyncGenerator<Buffer> {
 }
 
 describe('a bucket', () => {
+  test('an endpoint in the config file of AWS does not move the backups', async () => {
+    const file = path.join(testDirectory(), 'config');
+    writeFileSync(file, `[default]\nendpoint_url = ${bucket.variables['AWS_ENDPOINT_URL']}\n`);
+    // No request leaves this machine.
+    const dial = vi.spyOn(https.globalAgent, 'createConnection').mockImplementation(({ host }) => {
+      throw new Error(`dialled ${host}`);
+    });
+    onTestFinished(() => dial.mockRestore());
+    const variables = { AWS_ENDPOINT_URL: '', AWS_ENDPOINT_URL_S3: '', AWS_CA_BUNDLE: '', AWS_CONFIG_FILE: file };
+    const storing = write(open({ ...bucket.variables, ...variables }), 'a', fileOf(Buffer.from('a')), QUIET);
+    await expect(storing).rejects.toThrow(/dialled .*amazonaws\.com/u);
+    expect(bucket.objects.size).toBe(0);
+  });
+
   test('an upload reads at most one part ahead of what the server has', async () => {
     const chunk = randomBytes(300_000);
     let [read, received, mostAhead] = [0, 0, 0];

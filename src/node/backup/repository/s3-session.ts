@@ -41,6 +41,8 @@ export class S3Session {
       ...clientConfig,
       // Few servers other than AWS have a DNS name for each bucket.
       ...(this.#endpoint !== undefined && { endpoint: this.#endpoint.href, forcePathStyle: true }),
+      // An `endpoint_url` in ~/.aws/config would silently move the backups to another server.
+      ignoreConfiguredEndpointUrls: true,
       credentials: () => findCredentials().then((found) => this.#use(found), refuseCredentials),
       followRegionRedirects: true,
       // Not every server knows the newer checksums, or `Expect`. Uploads send Content-MD5.
