@@ -50,6 +50,8 @@ export interface CommandDeclaration<O extends Options> {
   readonly takesCommand?: true;
   /** Options with which such a command runs nothing and holds nothing. */
   readonly queryOptions?: readonly string[];
+  /** Option with which the command calls no node. */
+  readonly offlineOption?: string;
   /** The process exits when the command has finished, even if connections are still open. */
   readonly endsAtOnce?: true;
   readonly run: (invocation: Invocation<O>) => Promise<ExitCode>;
@@ -160,7 +162,8 @@ export function buildCommand<O extends Options>(
         knownKeys: context.knownKeys,
         workingDirectory: context.workingDirectory,
       });
-      refuseCells(resolved, context);
+      const { offlineOption } = declaration;
+      if (offlineOption === undefined || !resolved.given.has(offlineOption)) refuseCells(resolved, context);
       await warnOfAdminToken(resolved);
       process.exitCode = await declaration.run({
         args: args.filter((arg) => arg !== undefined),
@@ -191,8 +194,7 @@ export function buildCommand<O extends Options>(
 
 /** Refuses a command that would call the default endpoints, although there are cells. */
 function refuseCells({ values, given }: Resolved<Options>, { environment }: Context): void {
-  // With the id of its cluster, `access token` signs without a node.
-  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints') || given.has('cluster')) return;
+  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints')) return;
   if (readVariable(environment, 'KVORUM_CELLS') === undefined) return;
   throw new UsageError(
     'KVORUM_CELLS is set, but this command calls only one cluster: choose a cell with --endpoints "$(kvorum cells of NAME)"',

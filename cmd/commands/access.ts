@@ -189,6 +189,7 @@ const token: CommandDeclaration<typeof TOKEN_OPTIONS> = {
     'With --secret-file the token is made on this machine, without a check that the policy has the principal.',
   args: [['<NAME>', 'principal']],
   options: TOKEN_OPTIONS,
+  offlineOption: 'cluster',
   examples: [
     ['kvorum access token orders --ttl 30d > orders.token', 'for KVORUM_HTTP_TOKEN_FILE of the service'],
     ['kvorum access token root --secret-file /etc/kvorum.secret', 'while the cluster has no leader'],

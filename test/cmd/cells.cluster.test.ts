@@ -1,5 +1,6 @@
 /** Tests `kvorum cells`, and `connectCells` over sockets, with cells of one node each. */
 import { writeFile } from 'node:fs/promises';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
@@ -108,6 +109,16 @@ test('a command for one cluster does not take all cells silently', async () => {
   // If the variable were ignored, the missing argument would end the command before any call.
   const { stderr: refusal } = await inProcess(['shards', 'list', '--all'], { KVORUM_CELLS: `${a};${b}` });
   expect(refusal).toContain('KVORUM_CELLS is set, but this command calls only one cluster');
+});
+
+test('with KVORUM_CELLS and --cluster, a token is signed, but no policy goes to the default endpoints', async () => {
+  const secretFile = path.join(directory, 'secret');
+  writeFileSync(secretFile, 'a secret of sixteen bytes or more', { mode: 0o600 });
+  const access = (...args: string[]) =>
+    inProcess(['access', ...args, '--secret-file', secretFile, '--cluster', '42'], { KVORUM_CELLS: `${a};${b}` });
+  expect(await access('token', 'root')).toMatchObject({ code: 0, stdout: expect.stringMatching(/^kva/u) });
+  // If the variable were ignored, the missing file would end the command before any call.
+  expect((await access('apply', path.join(directory, 'missing.json'))).stderr).toContain('KVORUM_CELLS is set');
 });
 
 test('a restored cell keeps its place, and is refused beside its original', async () => {
