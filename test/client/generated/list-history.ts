@@ -3,21 +3,14 @@
  *
  * Each change appends its own number to a list, so the stored list is the only possible order. A
  * history is then linearizable if each answer, even an error of a change, has seen a beginning of
- * that list, and no shorter one than any answer that came before its call. The only exception is
- * the `get` of an entity, which may miss what another writer has done in the last second.
+ * that list, and no shorter one than any answer that came before its call.
  */
 import { KvorumError } from '../../../src/client/index.ts';
-
-const MAX_STALE_MS = 1000;
 
 export interface ListCall {
   readonly key: string;
   /** `throw`: the change throws. */
   readonly way: 'add' | 'throw' | 'get';
-  /** The caches that must reflect this call as soon as it has ended. */
-  readonly seenBy: readonly unknown[];
-  /** The cache that may answer a `get`. */
-  readonly cache?: unknown;
 }
 
 /** Makes a call, and resolves with the list on which its result rests. `change` is for no `get`. */
@@ -31,16 +24,14 @@ interface Operation extends ListCall {
   /** Length of the longest list that this call must have seen. */
   readonly floor: number;
   effect: 'yes' | 'none' | 'unknown';
-  answer?: { readonly list: readonly number[]; readonly at: number };
+  answer?: { readonly list: readonly number[] };
 }
 
 export class ListHistory {
-  readonly #now: () => number;
   readonly #log: (line: string) => void;
   readonly #operations: Operation[] = [];
 
-  constructor(now: () => number, log: (line: string) => void = () => undefined) {
-    this.#now = now;
+  constructor(log: (line: string) => void = () => undefined) {
     this.#log = log;
   }
 
@@ -51,12 +42,12 @@ export class ListHistory {
     const operation: Operation = {
       ...call,
       id,
-      floor: this.#floorOf(call),
+      floor: this.#floorOf(key),
       effect: way === 'add' ? 'unknown' : 'none',
     };
     this.#operations.push(operation);
     const answer = (list: readonly number[]): void => {
-      operation.answer = { list, at: this.#now() };
+      operation.answer = { list };
       this.#log(`${id} (${way} ${key}) has seen ${list.join()}`);
     };
     const change = (stored: number[] | null): number[] => {
@@ -88,13 +79,10 @@ export class ListHistory {
     }
   }
 
-  #floorOf({ key, way, cache }: ListCall): number {
+  #floorOf(key: string): number {
     let floor = 0;
-    const isCached = way === 'get' && cache !== undefined;
-    for (const { key: other, seenBy, answer } of this.#operations) {
-      if (other !== key || answer === undefined) continue;
-      const mayMiss = isCached && this.#now() - answer.at < MAX_STALE_MS && !seenBy.includes(cache);
-      if (!mayMiss) floor = Math.max(floor, answer.list.length);
+    for (const { key: other, answer } of this.#operations) {
+      if (other === key && answer !== undefined) floor = Math.max(floor, answer.list.length);
     }
     return floor;
   }

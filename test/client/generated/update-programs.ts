@@ -49,7 +49,7 @@ class UpdateWorld {
     this.#kind = KINDS[seed % KINDS.length]!;
     this.#isSoleWriter = this.#kind !== 'update' && seed % 15 >= 10;
     this.#log = (line) => log?.(`${cluster.now.toFixed(1).padStart(9)} ${this.#kind}: ${line}`);
-    this.#history = new ListHistory(() => cluster.now, this.#log);
+    this.#history = new ListHistory(this.#log);
     this.#database = new ModelDatabase(cluster, this.#random.fork());
   }
 
@@ -134,12 +134,8 @@ class UpdateWorld {
     if (way === 'abort') this.#cluster.time.schedule(this.#random.float() * 40, () => abort.abort(ABORTED));
     const open = { program, key };
     this.#open.add(open);
-    const cache = program.instance === null ? undefined : program;
-    // The list of programs is live, so it also has the owners that start later.
-    const error = await this.#history.record(
-      { key, way: way === 'abort' ? 'add' : way, seenBy: this.#programs, cache },
-      (change) =>
-        way === 'get' ? program.lists().get(key) : program.lists().update(key, change, { signal: abort.signal }),
+    const error = await this.#history.record({ key, way: way === 'abort' ? 'add' : way }, (change) =>
+      way === 'get' ? program.lists().get(key) : program.lists().update(key, change, { signal: abort.signal }),
     );
     this.#open.delete(open);
     if (error === null && way !== 'get') this.#updates++;
@@ -149,7 +145,7 @@ class UpdateWorld {
   async #writeBeside(program: Program, key: string): Promise<void> {
     if (program.link.pausedUntil > this.#cluster.now) return;
     const isRow = this.#kind === 'rows';
-    await this.#history.record({ key, way: 'add', seenBy: isRow ? [] : [program] }, async (change) => {
+    await this.#history.record({ key, way: 'add' }, async (change) => {
       if (isRow) return this.#database.write(key, change);
       if (this.#random.chance(0.5)) return await program.client.with(json<number[]>()).update(key, change);
       return await program.client.transact(async (tx) => {

@@ -109,9 +109,9 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
   const stored = async (key: string): Promise<number[]> =>
     (await pool.query<{ items: number[] }>(LOAD, [key])).rows[0]!.items;
 
-  test(`generated histories lose no change, and read nothing older than a second (seed ${TEST_SEED})`, async () => {
+  test(`generated histories lose no change, and read nothing stale (seed ${TEST_SEED})`, async () => {
     const random = new Random(TEST_SEED).fork();
-    const history = new ListHistory(() => performance.now());
+    const history = new ListHistory();
     const tables = [tableIn(withLateCommits(random.fork())), tableOfPostgresJs()];
     const open = async (table: Lists): Promise<{ instance: ShardInstance; lists: Entities<number[]> }> => {
       const instance = await join();
@@ -124,14 +124,14 @@ describe('entities in PostgreSQL', needs('postgres'), () => {
       // Both spellings name one row, but each has its own owner and cache.
       const id = random.pick([key, key, `0${key}`]);
       for (const { lists } of programs) {
-        const result = history.record({ key, way, seenBy: [id], cache: id }, (change) =>
+        const result = history.record({ key, way }, (change) =>
           way === 'get' ? lists.get(id) : lists.update(id, change).then((list) => (updates++, list)),
         );
         calls.push(result);
       }
     };
     const write = (key: string): unknown =>
-      calls.push(history.record({ key, way: 'add', seenBy: [] }, (_, id) => append(key, id, random.float() * 10)));
+      calls.push(history.record({ key, way: 'add' }, (_, id) => append(key, id, random.float() * 10)));
     for (let round = 0; round < 3; round++) {
       // Entities only read row 3, so its cached value has time to grow old.
       for (let left = 80; left > 0; left--) {
