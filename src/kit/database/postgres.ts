@@ -49,7 +49,7 @@ export interface PostgresOptions<O> extends DatabaseOptions {
   /**
    * Schema of the kit's tables, which `start()` creates if it is missing. By default, existing
    * tables stay where the `search_path` finds them, and otherwise they are in the schema `kvorum`,
-   * which tools such as `drizzle-kit push` and `prisma db push` leave alone. A pool whose
+   * which tools such as `drizzle-kit push` and `prisma db push` do not drop. A pool whose
    * `search_path` begins with another schema than `public` needs this option for new tables.
    *
    * If the tables are elsewhere, `start()` fails with ERR_CONFIG, and prints statements that move

@@ -9,7 +9,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { DEFAULT_SCHEMA, FENCE_TABLE, HIDES_TABLES, HIDES_TABLES_MESSAGE } from './tables.ts';
-import { kitTables, quotedName, RESERVE_NAME, type Table } from './tables.ts';
+import { guardTables, kitTables, LACKS_GUARD, quotedName, RESERVE_NAME, type Table } from './tables.ts';
 import type { Sql } from './types.ts';
 
 const TABLES = kitTables('postgres');
@@ -26,7 +26,7 @@ const SESSION = `select current_setting('role') as role, current_schema()::text 
  * Unlike `to_regclass`, it sees what another instance has committed during this transaction.
  */
 const FIND = `select relname::text as name, nspname::text as schema,
-  nspname = any(current_schemas(false)) as visible
+  nspname = any(current_schemas(false)) as visible, ${LACKS_GUARD} as unguarded
   from pg_class join pg_namespace on pg_namespace.oid = relnamespace
   where relname = any($1::name[]) and (nspname = any($2::name[]) or nspname = any(current_schemas(false)))
   order by array_position(current_schemas(false), nspname)`;
@@ -46,6 +46,8 @@ interface FoundTable {
   readonly schema: string;
   /** The schema is on the search path. */
   readonly visible: boolean;
+  /** See `LACKS_GUARD`. */
+  readonly unguarded: boolean | null;
 }
 
 export class TableLocations {
@@ -84,10 +86,11 @@ export class TableLocations {
     this.role = session.role;
     this.#schema = this.#option ?? chosenSchema(this.#found, session);
     this.#needsReservation = this.isDefault && session.first === 'public' && session.free === true;
-    return !this.#needsReservation && tables.every(({ name }) => this.#locate(name) !== undefined);
+    const located = tables.map(({ name }) => this.#locate(name));
+    return !this.#needsReservation && located.every((table) => table !== undefined && table.unguarded !== true);
   }
 
-  /** Creates missing tables. `sql` must be a transaction that excludes other callers. */
+  /** Creates missing tables and guards. `sql` must be a transaction that excludes other callers. */
   async create(sql: Sql, tables: readonly Table[]): Promise<void> {
     if (await this.find(sql, tables)) return;
     const missing = tables.filter(({ name }) => this.#locate(name) === undefined);
@@ -101,6 +104,9 @@ export class TableLocations {
     }
     for (const { statements } of missing) for (const statement of statements) await sql.query(statement);
     if (this.#schema === undefined) await this.find(sql, tables);
+    if ((this.#schema ?? this.#locate('kit_outbox')?.schema) === DEFAULT_SCHEMA) {
+      await sql.query(`do $$ ${guardTables(tables)} $$`);
+    }
   }
 
   #locate(table: string): FoundTable | undefined {

@@ -36,6 +36,27 @@ export const RESERVE_NAME = `if current_schema() = 'public' and to_regtype('kit_
   comment on domain kit_outbox is 'Keeps Kvorum from creating tables here. They are in the schema ${DEFAULT_SCHEMA}.';
 end if;`;
 
+/** SQL condition on a row of `pg_class`: `guardTables` would give this table a guard. */
+export const LACKS_GUARD = `relkind = 'r' and relnamespace = to_regnamespace('${DEFAULT_SCHEMA}')
+    and has_schema_privilege(relnamespace, 'create')
+    and not exists (select from pg_type where typnamespace = relnamespace and typname = relname || '_guard')`;
+
+/**
+ * Returns PL/pgSQL that gives each table in the schema `kvorum` a guard: a domain that depends on
+ * the table, so that `drop table` fails without `cascade`. `push` of drizzle-kit 1.0 sends that
+ * statement for the unknown tables of all schemas.
+ */
+export function guardTables(tables: readonly Table[]): string {
+  return `declare unguarded text;
+begin
+for unguarded in select relname from pg_class
+    where relname in (${tables.map(({ name }) => `'${name}'`).join(', ')})
+    and ${LACKS_GUARD} loop
+  execute format('create domain ${DEFAULT_SCHEMA}.%I as ${DEFAULT_SCHEMA}.%I', unguarded || '_guard', unguarded);
+end loop;
+end;`;
+}
+
 /**
  * Column `id` of kit_outbox. It must count up by one sequence, since events are published in the
  * order of their ids.
@@ -144,7 +165,8 @@ export function kitTableStatements(
 ): readonly string[] {
   checkOptions('kitTableStatements', options, { schema: true });
   const { schema } = options;
-  const statements = kitTables(dialect).flatMap((table) => table.statements);
+  const tables = kitTables(dialect);
+  const statements = tables.flatMap((table) => table.statements);
   if (dialect === 'sqlite') {
     if (schema !== undefined) throw invalidOption('schema', 'exists only on PostgreSQL: leave it out');
     return statements;
@@ -164,6 +186,9 @@ declare former_path text := current_setting('search_path');
 begin
 ${choice}
 ${statements.join(';\n')};
+if current_schema() = '${DEFAULT_SCHEMA}' then
+${guardTables(tables)}
+end if;
 perform set_config('search_path', former_path, true);
 end $kvorum$`;
   return [block];

@@ -222,6 +222,21 @@ export function tenantSuite(url: () => string): void {
     }
   });
 
+  test.each(['created', 'migrated', 'moved'])('a table in kvorum is dropped only with cascade: %s', async (way) => {
+    const tables = kitTables('postgres').map(({ name }) => name);
+    const moves = tables.map((name) => `alter table ${name} set schema kvorum`);
+    const pool = await newPool(way === 'moved' ? [...STATEMENTS, 'create schema kvorum', ...moves].join(';') : '');
+    if (way === 'migrated') await pool.query(kitTableStatements('postgres').join(';'));
+    else await postgres(pool).createTables();
+    for (const name of tables) {
+      await expect(pool.query(`drop table kvorum.${name}`)).rejects.toThrow('other objects depend on it');
+    }
+    await pool.query('alter table kvorum.kit_done add column later int not null default 0');
+    await pool.query('drop table kvorum.kit_runs cascade');
+    await postgres(pool).createTables();
+    await expect(pool.query('drop table kvorum.kit_runs')).rejects.toThrow('other objects depend on it');
+  });
+
   test('instances that start at once create one set of tables, even if they read from snapshots', async () => {
     const pool = await newPool('select 1', { options: '-c default_transaction_isolation=serializable' });
     await Promise.all(Array.from({ length: 8 }, () => postgres(pool).createTables()));
