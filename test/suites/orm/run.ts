@@ -18,7 +18,8 @@ function run(program: string, args: readonly string[], { cwd = FOLDER, env = {} 
   if (status !== 0) process.exit(status ?? 1);
 }
 
-run('npm', ['install', '--ignore-scripts', '--no-package-lock', '--no-audit', '--no-fund', '--prefer-offline']);
+const INSTALL = ['install', '--ignore-scripts', '--no-package-lock', '--no-audit', '--no-fund', '--prefer-offline'];
+for (const cwd of [FOLDER, join(FOLDER, 'next-majors')]) run('npm', INSTALL, { cwd });
 
 // Prisma would download its engine for migrations, which `generate` does not use.
 const engine = join(FOLDER, 'node_modules/unused-schema-engine');
