@@ -171,6 +171,7 @@ export async function drillSecrets(drill: Drill): Promise<void> {
     await site.namespace.apply(keyFile());
     await site.follow('In a new cluster', 0);
     assert.doesNotMatch(await site.restore(), SECRET_WARNING);
+    await site.follow('In a new cluster', 1);
     await site.assertStored(keys);
     assert.match(await site.readOrder(token), /^paid$/mu);
     load = await site.startLoad(token);
