@@ -18,7 +18,8 @@ const { signal } = stopping;
 for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stopping.abort());
 
 // The server listens first, so that the liveness probe passes while the node waits for its cluster.
-const app = Fastify({ logger: { level: 'warn' } });
+// A request that arrives on an open connection during the stop is still forwarded, and gets no 503.
+const app = Fastify({ logger: { level: 'warn' }, return503OnClosing: false });
 // A connection that is kept alive would delay the stop, and so the handover of the vote.
 app.addHook('onSend', async (_, reply) => {
   if (signal.aborted) reply.header('connection', 'close');
