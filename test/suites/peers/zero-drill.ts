@@ -80,7 +80,7 @@ export async function zero(stage: Stage): Promise<void> {
     (await s3.list('orders')).some((name) => name.endsWith(`${clusterId}.kvorum.sha256`)),
   );
   gate.refuses = 'all';
-  assert.match(await stopAll(), /the writes since the last backup.*No final backup was stored: cannot reach/u);
+  assert.match(await stopAll(), /the writes since the last backup.*No final backup was stored: cannot list s3:/u);
   gate.refuses = 'nothing';
   await deployment.start(1);
   await assert.rejects(deployment.found('--if-needed'), /writes may be missing.* it is not final/u);
