@@ -36,7 +36,6 @@ export type Rule =
   | 'package-owner'
   | 'package-undeclared'
   | 'package-unused'
-  | 'no-using'
   | 'no-process';
 
 export interface Violation {
@@ -260,9 +259,6 @@ function checkSource(
   const inSrc = file.startsWith('src/');
   walk(program, (node, parent, slot, inType) => {
     const { type, start } = node;
-    if (type === 'VariableDeclaration' && String(node['kind']).endsWith('using') && (inSrc || module.path === 'cmd/')) {
-      report(start, 'no-using', '`using` hides the message for an old Node.js behind a syntax error');
-    }
     if (inSrc && type === 'MemberExpression' && isNamed(node['object'], 'process')) {
       const property = node['property'] as AstNode;
       if (/^(?:exit|abort|on|once|addListener|exitCode)$/.test(String(property['name']))) {

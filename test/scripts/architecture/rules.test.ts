@@ -265,12 +265,6 @@ describe('everywhere', () => {
     refuses('syntax', 'src/node/x.ts', 'export const x = ;');
   });
 
-  it('`using` is not in production code', () => {
-    refuses('no-using', 'src/node/x.ts', 'using x = open();');
-    refuses('no-using', 'cmd/x.ts', 'export async function f() {\n  await using x = open(); }');
-    accepts('bench/x.ts', 'using x = open();');
-  });
-
   it('a library owns no signals and ends no process', () => {
     refuses('no-process', 'src/node/x.ts', 'process.exit(1);');
     refuses('no-process', 'src/node/x.ts', "process.once('SIGTERM', () => undefined);");
