@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
 
-import { DurationRecorder, DURATIONS, DurationSequencer, isPlain, modesOf } from './test/support/durations.ts';
+import { DurationRecorder, DURATIONS, DurationSequencer, modeOf } from './test/support/durations.ts';
 import { SkipReporter } from './test/support/skip-reporter.ts';
 
 /**
@@ -17,9 +17,6 @@ const SIZES: Readonly<Record<string, Record<string, string>>> = {
 const REPLACES_MODULES = /\bvi\.(?:mock|doMock|resetModules)\(/;
 const OBSERVES_PROCESS = /getHeapStatistics|oldBytesOf|memoryUsage|WeakRef|emitWarning|\('warning'/;
 
-/** `using` is a syntax error on the Node.js 22 that runs under Wine, and Wine has no tar. */
-const NOT_UNDER_WINE = /^ *(?:await )?using \w+ =|execFileSync\('tar'/m;
-
 const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname, file), 'utf8');
 
 function projectOf(file: string): string {
@@ -32,16 +29,12 @@ function projectOf(file: string): string {
 }
 
 function isSelected(file: string, mode: string): boolean {
-  const modes = modesOf(file);
-  if (mode !== 'wine')
-    return ['quick', 'rest', 'nightly', 'dht'].includes(mode) ? modes.includes(mode) : !modes.includes('dht');
-  if (file.startsWith('test/suites/platforms/')) return true;
-  return (isPlain(file) || modes.includes(mode)) && !NOT_UNDER_WINE.test(sourceOf(file));
+  return ['quick', 'rest', 'nightly', 'dht'].includes(mode) ? modeOf(file) === mode : modeOf(file) !== 'dht';
 }
 
 /**
  * Six projects. The modes `quick` (`npm test`), `rest` (`.ci/run`) and `nightly` divide their files
- * into three parts. `--mode wine` selects those of `.ci/release windows`.
+ * into three parts.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.

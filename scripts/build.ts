@@ -1,5 +1,5 @@
 /**
- * Builds dist/ from src/ and cmd/: `npm run build`. prepare.js runs it too, for a package and for
+ * Builds dist/ from src/ and cmd/: `npm run build`. prepare.ts runs it too, for a package and for
  * users who install from a git URL.
  */
 import { execFileSync } from 'node:child_process';

@@ -112,8 +112,6 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
     if (Object.hasOwn(groups, name)) return viewOf(value as object, `${path}.${name}`, groups[name]!, {});
     if (typeof value !== 'function' || name === 'constructor') return value;
     const method = value.bind(target) as Call;
-    // `await using` of Node.js 24 refuses a bound function.
-    if (name === String(Symbol.asyncDispose)) return () => method();
     if (!Object.hasOwn(calls, name)) return method;
     const { options, hasBytes } = calls[name]!;
     const call = `${path}.${name}`;

@@ -4,8 +4,8 @@
  *
  * V8 reads the size only at the start of a process. So the process replaces its program with
  * `execve`, which keeps the process id, the standard streams and the environment. Node's own option
- * `--max-old-space-size-percentage` cannot do this: Node.js 22.18 refuses it, it overrides a size
- * of the user, and without a limit each member would take that share of the whole machine.
+ * `--max-old-space-size-percentage` cannot do this: it overrides a size of the user, and without
+ * a limit each member would take that share of the whole machine.
  */
 import { getHeapStatistics } from 'node:v8';
 

@@ -23,18 +23,10 @@ const BUSY_SHARE = 0.1;
 const WINDOW_MS = 2000;
 
 /**
- * V8 collects the young generation when its buffers have four times this many MiB. At the default
- * of 32, short-lived buffers start a full collection first, which takes fifty times as long.
- */
-const YOUNG_CAPACITY_MB = 4;
-
-/**
  * Call it once, when the node has loaded its keys and before it catches up. Loading builds live
  * objects, and would only collect more often.
  */
 export function limitOldGeneration(): void {
-  // Other versions have another default, or lack the flag.
-  if (process.version.startsWith('v24.')) setV8Flag('scavenger-max-new-space-capacity-mb', YOUNG_CAPACITY_MB, 32);
   let percent = 0;
   const isBusy = busyMeter();
   const adjust = (): void => {

@@ -5,8 +5,8 @@
  */
 import { setFlagsFromString } from 'node:v8';
 
-/** Versions of Node.js whose V8 has the flags. V8 prints an error for unknown flags. */
-const TRIED_VERSIONS = ['v22.', 'v24.', 'v26.'];
+/** Version of Node.js whose V8 has the flags. V8 prints an error for unknown flags. */
+const TRIED_VERSION = 'v26.';
 
 type Value = number | boolean;
 
@@ -18,7 +18,7 @@ const changed = new Map<string, { readonly value: Value; readonly original: Valu
  */
 export function setV8Flag(name: string, value: Value, original: Value): void {
   const ofUser = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`.replaceAll('_', '-');
-  if (ofUser.includes(name) || !TRIED_VERSIONS.some((version) => process.version.startsWith(version))) return;
+  if (ofUser.includes(name) || !process.version.startsWith(TRIED_VERSION)) return;
   changed.set(name, { value, original });
   apply(name, value);
 }

@@ -22,7 +22,7 @@
  * }
  * await client.close();
  */
-import './runtime-check.ts';
+import '../base/node-version.ts';
 
 export { connect } from './connect.ts';
 export { connectCells } from './cells/connect-cells.ts';

@@ -89,7 +89,6 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/base/sql-statements.ts',
     'src/base/stored-integer.ts',
     'src/base/stored-json.ts',
-    'src/base/supported-node.ts',
     'src/base/tracing.ts',
     'src/base/user-input.ts',
     'src/base/utf8.ts',
@@ -102,7 +101,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
 /** Globals that are used if they exist. The file also works without them. */
 const OPTIONAL_GLOBALS: Readonly<Record<string, readonly string[]>> = {
   'src/base/warning.ts': ['process'],
-  'src/client/runtime-check.ts': ['process'],
+  'src/base/node-version.ts': ['navigator'],
   'src/base/environment.ts': ['process'],
   'src/client/from-environment.ts': ['process'],
   'src/client/transport/node-answer.ts': ['process'],

@@ -19,7 +19,6 @@ const PROGRAM = `
 `;
 
 test.each([
-  ['v22.18.0', true],
   ['v26.0.0', true],
   ['v99.0.0', false],
 ])('Node.js %s gets the heap flags: %s', (version, isTried) => {

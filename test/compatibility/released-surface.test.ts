@@ -1,12 +1,9 @@
 import { expect, test } from 'vitest';
 
-import { needs, notUnderWine } from '../support/needs.ts';
 import { missingFrom, readReleased, readUpgradeNotes, REMOVAL_RULE, ROOT } from './released.ts';
 import { surfaceOf } from './surface.ts';
 
-const compiler = notUnderWine('node_modules has the compiler of TypeScript for Linux only');
-
-test('every name of the last release is still there, unless the upgrade notes name it', needs(compiler), async () => {
+test('every name of the last release is still there, unless the upgrade notes name it', async () => {
   expect(missingFrom(await surfaceOf(ROOT), readReleased(), readUpgradeNotes()), REMOVAL_RULE).toEqual([]);
 });
 

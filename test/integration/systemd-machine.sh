@@ -36,15 +36,17 @@ mkdir "$root/sys/fs/cgroup/systemd"
 mount -t cgroup -o none,name=systemd,xattr systemd "$root/sys/fs/cgroup/systemd"
 if [ "${2-}" = --probe ]; then exit; fi
 
-# The service cannot see home directories, where the repository may be.
+# The service cannot see home directories, where the repository and Node.js may be.
 mkdir -p "$root/opt/kvorum"
 mount --rbind "$repository" "$root/opt/kvorum"
+touch "$root/opt/node"
+mount --bind "$(node -p process.execPath)" "$root/opt/node"
 mkdir "$root/opt/built"
 cp -r "$(dirname "$BUNDLED_KVORUM")" "$repository"/{package.json,ops} "$root/opt/built"
 ln -s /opt/kvorum/node_modules "$root/opt/built"
 cat > "$root/usr/local/bin/kvorum" <<'END'
 #!/bin/sh
-exec /opt/kvorum/node_modules/node/bin/node /opt/built/cmd/kvorum.js "$@"
+exec /opt/node /opt/built/cmd/kvorum.js "$@"
 END
 chmod 755 "$root/usr/local/bin/kvorum"
 

@@ -23,13 +23,8 @@ export const GENERATORS = {
   async hosts(seed) {
     const { playCommonTrouble, playHedgedCalls } = await import('../node/hosts/generated-hosts.ts');
     for (const play of [playCommonTrouble, playHedgedCalls]) {
-      // No `using`: a quick test loads this file, also on Node.js 22.
-      const ends: (() => void)[] = [];
-      try {
-        await play(seed, (end) => ends.push(end));
-      } finally {
-        for (const end of ends.toReversed()) end();
-      }
+      using ends = new DisposableStack();
+      await play(seed, (end) => ends.defer(end));
     }
     return [];
   },

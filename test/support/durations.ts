@@ -11,7 +11,7 @@ const UNLISTED_SECONDS = 2;
 
 interface Row {
   readonly seconds: number;
-  readonly modes: readonly string[];
+  readonly mode: string;
 }
 
 const lines = readFileSync(TABLE, 'utf8').trimEnd().split(/\r?\n/u);
@@ -21,18 +21,18 @@ export const DURATIONS: ReadonlyMap<string, Row> = new Map(lines.filter((line) =
 
 /** Throws for an unknown mode, which would take the file out of all runs. */
 function parseRow(line: string): [file: string, row: Row] {
-  const [, seconds, modes, file] = /^ *(\d+) +((?:quick|rest|nightly|dht)(?:,wine)?) +(\S+) *$/u.exec(line) ?? [];
+  const [, seconds, mode, file] = /^ *(\d+) +(quick|rest|nightly|dht) +(\S+) *$/u.exec(line) ?? [];
   if (file === undefined) throw new Error(`test/durations.txt: expected seconds, mode and file in "${line}"`);
-  return [file, { seconds: Number(seconds), modes: modes!.split(',') }];
+  return [file, { seconds: Number(seconds), mode: mode! }];
 }
 
 /** Whether the name of the file promises a short test without real nodes or processes. */
-export function isPlain(file: string): boolean {
+function isPlain(file: string): boolean {
   return !/^test\/(?:sim|suites\/fuzz|integration)\/|\.(?:slow|cluster|process)\.test\.ts$/u.test(file);
 }
 
-export function modesOf(file: string): readonly string[] {
-  return DURATIONS.get(file)?.modes ?? [isPlain(file) ? 'quick' : 'rest'];
+export function modeOf(file: string): string {
+  return DURATIONS.get(file)?.mode ?? (isPlain(file) ? 'quick' : 'rest');
 }
 
 const fileOf = (moduleId: string): string => relative(ROOT, moduleId).replaceAll('\\', '/');
@@ -69,11 +69,11 @@ export class DurationRecorder implements Reporter {
     for (const module of modules.filter((each) => each.state() === 'passed')) {
       const [file, { collectDuration, duration }] = [fileOf(module.moduleId), module.diagnostic()];
       const seconds = Math.ceil((collectDuration + duration) / 1000);
-      if (rows.has(file) || seconds >= LISTED_SECONDS) rows.set(file, { seconds, modes: modesOf(file) });
+      if (rows.has(file) || seconds >= LISTED_SECONDS) rows.set(file, { seconds, mode: modeOf(file) });
     }
     const table = [...rows]
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
-      .map(([file, { seconds, modes }]) => `${String(seconds).padStart(4)} ${modes.join(',').padEnd(10)} ${file}`);
+      .map(([file, { seconds, mode }]) => `${String(seconds).padStart(4)} ${mode.padEnd(10)} ${file}`);
     writeFileSync(TABLE, `${[...lines.filter(isComment), ...table].join('\n')}\n`);
   }
 }

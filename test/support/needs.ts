@@ -18,12 +18,10 @@ const IS_WINDOWS = process.platform === 'win32';
 
 /** Needs that CI may lack, each with the reason why `.ci/setup` cannot meet it. */
 const PERMITTED_SKIPS: Readonly<Record<string, string>> = {
-  windows: 'CI runs on Linux, and .ci/release runs this test under Wine',
+  windows: 'CI runs on Linux',
   kernel: 'the sandbox of a CI machine decides on mounts, loop devices, namespaces and IPv6',
   corpora: 'these histories are not part of the repository',
   'version of etcd': 'Debian unstable keeps only its newest version of etcd',
-  ...(IS_WINDOWS &&
-    Object.fromEntries(['posix', 'linux', 'root', 'wine'].map((name) => [name, 'this is the run for Windows']))),
 };
 
 /** Each function returns the obstacle, or null if this machine meets the need. */
@@ -48,11 +46,6 @@ export type Need = keyof typeof PROBES | Probed;
 /** Need of a program in the PATH. */
 export function program(name: string): Probed {
   return { name: 'program', obstacle: findProgram(name) === null ? `${name} is not installed` : null };
-}
-
-/** Need of something that `.ci/release windows` lacks. */
-export function notUnderWine(obstacle: string): Probed {
-  return { name: 'wine', obstacle: process.env['IS_WINE'] === undefined ? null : obstacle };
 }
 
 /** CI services set the variable `CI`, and so do the scripts in `.ci/`. */

@@ -1,7 +1,6 @@
 /** Hash of the sources of the web console. A build with another hash is outdated. */
 import { createHash } from 'node:crypto';
-// Not by name: Node.js 20 lacks `globSync`, but has to load this module to refuse to run.
-import fs from 'node:fs';
+import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const INPUTS =
@@ -9,10 +8,10 @@ const INPUTS =
 
 /** `root`: folder of the checkout. Null in a package, which has only the built files. */
 export function sourceVersion(root: string): string | null {
-  if (!fs.existsSync(join(root, 'console', 'main.tsx'))) return null;
+  if (!existsSync(join(root, 'console', 'main.tsx'))) return null;
   const sources = createHash('sha256');
-  for (const file of fs.globSync(INPUTS, { cwd: root, withFileTypes: true })) {
-    if (file.isFile()) sources.update(file.name).update(fs.readFileSync(join(file.parentPath, file.name)));
+  for (const file of globSync(INPUTS, { cwd: root, withFileTypes: true })) {
+    if (file.isFile()) sources.update(file.name).update(readFileSync(join(file.parentPath, file.name)));
   }
   return sources.digest('hex');
 }

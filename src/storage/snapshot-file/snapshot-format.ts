@@ -172,8 +172,7 @@ export function offsetOfRecord({ key }: StateRecord, chunk: readonly StateRecord
 
 /** Checksum of a length field and the bytes that it announces. */
 export function frameChecksum(length: Uint8Array, body: Uint8Array): number {
-  // For an empty buffer without memory, `crc32` of Node.js 22 returns 0 instead of its start value.
-  return body.length === 0 ? crc32(length) : crc32(body, crc32(length));
+  return crc32(body, crc32(length));
 }
 
 /** `offset`: position in the file from which on it is damaged. */

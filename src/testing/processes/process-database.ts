@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 
 import { FENCE_SQL } from '../../client/fence/fence.ts';
 import { KvorumError } from '../../errors.ts';
@@ -18,7 +18,7 @@ export class DatabaseFiles {
 
   open(): DatabaseSync {
     this.#directory ??= mkdtempSync(join(tmpdir(), 'kvorum-sim-'));
-    const connection = connect(join(this.#directory, `${this.#connections.length + 1}.db`));
+    const connection = new DatabaseSync(join(this.#directory, `${this.#connections.length + 1}.db`));
     this.#connections.push(connection);
     return connection;
   }
@@ -51,7 +51,7 @@ export function openDatabase(
   sqlite: typeof openSqlite,
   onCommit: () => void,
 ): Database {
-  const connection = connect(file);
+  const connection = new DatabaseSync(file);
   runtime.onEnd(() => connection.close());
   const observed = new ObservedConnection(connection, onCommit);
   const database = sqlite(observed, { environment: runtime.clock.environment });
@@ -119,10 +119,4 @@ class ObservedConnection implements SqliteConnection {
     if (rows !== this.#reportedRows) this.#onCommit();
     this.#reportedRows = rows;
   }
-}
-
-/** Loads `node:sqlite` only when it is used, since older versions of Node warn about it. */
-function connect(file: string): DatabaseSync {
-  const module = process.getBuiltinModule('node:sqlite');
-  return new module.DatabaseSync(file);
 }

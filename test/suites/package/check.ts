@@ -27,10 +27,8 @@ import { checkSmallClient, packClient } from './small-client.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS, weigh } from './workspace.ts';
 
-/** The oldest version that is not refused, and the oldest that is supported. */
-const OLDER_NODES = ['22.18.0', '26.0.0'];
-/** This version loads the modules, but lacks functions that they call. */
-const REFUSED_NODE = '20.19.0';
+const OLDEST_NODE = '26.0.0';
+const REFUSED_NODES = ['22', '24'];
 const bin = join(root, 'node_modules', '.bin');
 
 try {
@@ -100,8 +98,8 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
   run(join(bin, 'attw'), [tarball, '--entrypoints', 'client', 'lab'], root);
 
-  for (const version of OLDER_NODES) tryOn(installNode(version), project);
-  refuseOn(installNode(REFUSED_NODE), project);
+  tryOn(installNode(OLDEST_NODE), project);
+  for (const version of REFUSED_NODES) refuseOn(version, project);
 
   tryOnOtherRuntimes(project);
   checkPeers(project);
@@ -194,16 +192,17 @@ function installFromGit(): void {
 }
 
 /** An import on an old Node fails with a message that names its version. */
-function refuseOn(node: string, project: string): void {
+function refuseOn(version: string, project: string): void {
+  const node = installNode(version);
   for (const entry of ['kvorum', 'kvorum/client', 'kvorum/kit', 'kvorum/testing', 'kvorum/lab']) {
-    step(`import ${entry} on Node ${REFUSED_NODE}`);
+    step(`import ${entry} on Node ${version}`);
     const program = `import ${JSON.stringify(entry)}`;
     const { status, stderr } = spawnSync(node, ['--input-type=module', '--eval', program], {
       cwd: project,
       encoding: 'utf8',
       timeout: TIMEOUT_MS,
     });
-    if (status === 0 || !stderr.includes(`or newer is needed; this is v${REFUSED_NODE}`))
+    if (status === 0 || !stderr.includes(`this runtime is Node.js/${version}`))
       throw new Error(`exit code ${status}: ${stderr}`);
   }
 }

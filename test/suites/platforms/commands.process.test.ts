@@ -11,9 +11,9 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { cleanEnvironment, ENTRY, kvorum } from '../../support/cli.ts';
 import { Cluster } from '../../support/processes/node-cluster.ts';
-import { canRun, needs, notUnderWine } from '../../support/needs.ts';
+import { needs } from '../../support/needs.ts';
 
-// Starts processes, which takes seconds on a busy machine, and longer under Wine.
+// Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
 const PATIENT = { timeout: 100_000 };
 const IS_WINDOWS = process.platform === 'win32';
@@ -59,9 +59,7 @@ async function isListening(port: number): Promise<boolean> {
 }
 
 test('a script in the PATH gets its arguments as text, and its exit code is passed on', async () => {
-  const args = ['plain', '', 'two words', 'a&b|c>d', '"&echo injected&"', '!PATH!', '^', '(x)', 'a b\\', 'ö'];
-  if (canRun(notUnderWine('%PATH%, because cmd.exe of Wine 8 replaces variables twice in every batch file')))
-    args.push('%PATH%');
+  const args = ['plain', '', 'two words', 'a&b|c>d', '"&echo injected&"', '!PATH!', '%PATH%', '^', '(x)', 'a b\\', 'ö'];
   const { code, stdout } = await kvorum(['lock', 'text', '--', 'print-args', ...args], { env });
   expect([code, stdout.trim()]).toEqual([7, JSON.stringify(args)]);
 });
@@ -90,9 +88,7 @@ test('after the loss of a lock, the command and its child end, and the exit code
   expect(await isListening(port)).toBe(true);
   expect(await kvorum(['lock', '--break', 'job'], { env })).toMatchObject({ code: 0 });
   expect(await holder.exitCode).toBe(70);
-  if (canRun(notUnderWine('the end of the child, because taskkill of Wine 8 ignores /t'))) {
-    await expect.poll(() => isListening(port)).toBe(false);
-  }
+  await expect.poll(() => isListening(port)).toBe(false);
 });
 
 test('after the loss of its lease, a worker of shards ends, and the exit code is 70', async () => {

@@ -11,7 +11,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { claimCluster, prepareCluster } from '../../../cmd/local/local-dir.ts';
 import type { SignalMessage } from '../../../examples/shop/signal-messages.ts';
 
-// Starts processes, which takes seconds on a busy machine, and longer under Wine.
+// Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 120_000 });
 
 const urlOf = (file: string): string => new URL(`../../../${file}`, import.meta.url).href;
