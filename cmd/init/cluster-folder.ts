@@ -5,6 +5,8 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js';
+
 import { KvorumError, messageOf } from '../../src/errors.ts';
 
 /** Files beside the folders of the members. */
@@ -67,8 +69,7 @@ export class ClusterFolder {
 
   read(file: string): string | null {
     const bytes = this.readBytes(file);
-    // PowerShell saves UTF-16.
-    return bytes && new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8').decode(bytes);
+    return bytes && legacyHookDecode(bytes);
   }
 
   /** Returns the result of `parse` for a file, or null. Its errors get the name of the file. */

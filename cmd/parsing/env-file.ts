@@ -5,6 +5,7 @@
  * A shell expands `$c`, and runs `d`. Members already run with systemd's reading, so that reading
  * holds. Lines with `export` and comments after quotes, which systemd spoils, are read as meant.
  */
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js';
 
 export interface EnvFile {
   readonly variables: Readonly<Record<string, string>>;
@@ -23,8 +24,7 @@ const STATEMENT = new RegExp(String.raw`${ASSIGNMENT}|\S[^\r\n]*`, 'gu');
 const COMMENT = /(?<!\\)[ \t]#.*/su;
 
 export function parseEnvFile(bytes: Uint8Array): EnvFile {
-  const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8';
-  const text = new TextDecoder(encoding).decode(bytes);
+  const text = legacyHookDecode(bytes);
   const variables = new Map<string, string>();
   const ofSystemd = new Set<string>();
   const warnings: string[] = [];

@@ -2,12 +2,12 @@
  * Reads JSON that people write: config files, policies, transactions, values of options. Comments
  * and trailing commas are allowed. Text that would lose a key or digits is refused.
  */
-import { printParseErrorCode, visit, type JSONVisitor, type ParseError } from 'jsonc-parser';
-
-import { trimText } from '../../src/base/user-input.ts';
+import { getBOMEncoding } from '@exodus/bytes/encoding-lite.js';
+import { printParseErrorCode, visit, type JSONVisitor } from 'jsonc-parser';
 
 const CAUSES: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> = {
-  InvalidSymbol: 'text needs double quotes',
+  InvalidSymbol:
+    'this is not JSON: text needs straight double quotes ("), a comment begins with //, and invisible characters must go',
   InvalidNumberFormat: 'the number is malformed',
   PropertyNameExpected: 'a key in double quotes is missing',
   ValueExpected: 'a value is missing',
@@ -31,43 +31,31 @@ export interface JsonOptions {
   readonly allowsRounding?: boolean;
 }
 
-/** Throws the error for a mistake at an offset of the text. */
-type Fail = (offset: number, cause: string) => never;
-
 /**
  * Parses a file in UTF-8, or in UTF-16 if its byte order mark says so. Throws a SyntaxError for any
  * other encoding, because replacement characters would change names.
  */
 export function parseJsonFile(bytes: Uint8Array, options?: JsonOptions): unknown {
-  const [first, second] = bytes;
-  const encoding =
-    first === 0xff && second === 0xfe ? 'utf-16le' : first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8';
   let text: string;
   try {
-    text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    text = new TextDecoder(getBOMEncoding(bytes) ?? 'utf-8', { fatal: true }).decode(bytes);
   } catch (cause) {
-    const replaced = new TextDecoder(encoding).decode(bytes);
-    const place = placeOf(replaced, replaced.indexOf('\uFFFD'));
-    throw new SyntaxError(`${place}: the character is not valid for encoding ${encoding}; save the file as UTF-8`, {
-      cause,
-    });
+    throw new SyntaxError('the text has an unknown encoding; save the file as UTF-8', { cause });
   }
   return parseJsonText(text, options);
 }
 
-/** Throws a SyntaxError with the line, the column and the cause of the first mistake. */
-export function parseJsonText(raw: string, options?: JsonOptions): unknown {
-  const { text } = trimText(raw);
-  const removed = raw.slice(0, Math.max(0, raw.indexOf(text)));
-  const fail: Fail = (offset, cause) => {
-    throw new SyntaxError(`${placeOf(removed + text, removed.length + offset)}: ${cause}`);
+/**
+ * Throws a SyntaxError with the line, the column and the cause of the first mistake. The message
+ * does not quote the text, because a wrong file may have a secret. The value is built while the
+ * text is read, because a syntax tree of a large file would need gigabytes.
+ */
+export function parseJsonText(text: string, { allowsRounding = false }: JsonOptions = {}): unknown {
+  const fail = (offset: number, cause: string): never => {
+    const lines = text.slice(0, offset).split(/\r\n?|\n/u);
+    throw new SyntaxError(`JSON at line ${lines.length}, column ${lines.at(-1)!.length + 1}: ${cause}`);
   };
-  if (text === '') fail(0, 'the text is empty');
-  return valueOf(text, options?.allowsRounding === true, fail);
-}
-
-/** Builds the value while it reads. A syntax tree of a large file would need gigabytes. */
-function valueOf(text: string, allowsRounding: boolean, fail: Fail): unknown {
+  if (text.trim() === '') fail(0, 'the text is empty');
   /** The arrays and objects that have begun. The first one receives the whole value. */
   const open = [{ keys: new Set<string>(), values: [] as unknown[] }];
   const begin = (): void => void open.push({ keys: new Set(), values: [] });
@@ -90,7 +78,7 @@ function valueOf(text: string, allowsRounding: boolean, fail: Fail): unknown {
       if (!isExact(digits)) fail(offset, `the number ${digits} is too large to be exact; put it in quotes`);
       add(value);
     },
-    onError: (error, offset, length) => fail(offset, causeOf({ error, offset, length }, text)),
+    onError: (error, offset) => fail(offset, CAUSES[printParseErrorCode(error)]),
   };
   visit(text, visitor, { allowTrailingComma: true });
   return open[0]!.values[0];
@@ -100,24 +88,4 @@ function valueOf(text: string, allowsRounding: boolean, fail: Fail): unknown {
 function isExact(digits: string): boolean {
   const number = Number(digits);
   return /^-?\d{16,}$/u.test(digits) ? String(number) === digits : Number.isFinite(number);
-}
-
-function causeOf({ error, offset, length }: ParseError, text: string): string {
-  const code = printParseErrorCode(error);
-  if (code !== 'InvalidSymbol') return CAUSES[code];
-  // The message does not quote the text, because a wrong file may have a secret.
-  const symbol = text.slice(offset, offset + length);
-  if (/^[#;]/u.test(symbol)) return 'a comment begins with //';
-  if (/^['‘’“”„]/u.test(symbol)) return 'text needs straight double quotes: "';
-  if (/^(?:true|false|null|none)$/iu.test(symbol)) return 'write true, false or null, in lower case';
-  if (/^-?(?:NaN|Infinity)$/u.test(symbol)) return 'JSON has only finite numbers';
-  if (symbol.startsWith('```')) return 'remove the lines with ``` around the JSON';
-  const [invisible] = /[\p{Z}\p{C}]/u.exec(symbol) ?? [];
-  if (invisible === undefined) return CAUSES[code];
-  return `remove the invisible character U+${invisible.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')}`;
-}
-
-function placeOf(text: string, offset: number): string {
-  const lines = text.slice(0, offset).split(/\r\n?|\n/u);
-  return `JSON at line ${lines.length}, column ${lines.at(-1)!.length + 1}`;
 }

@@ -43,7 +43,7 @@ export const filePath: Parse<string> = Object.assign(
   (value: string, { base }: ParseContext) => {
     const { text: clean } = cleanText(value);
     if (clean === '') throw new Error('is empty; a path is expected');
-    // The name of a file may end with a space.
+    // A member must find its data, even if the name of its directory ends with a space or CR.
     const asGiven = path.resolve(base, value);
     return clean === value || existsSync(asGiven) ? asGiven : path.resolve(base, clean);
   },

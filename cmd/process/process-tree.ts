@@ -2,19 +2,21 @@
  * Starts a command, and can end it with all its descendants. A shell script ends at a signal, but
  * the programs that it runs go on.
  */
-import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
+import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+
+import { spawn } from 'cross-spawn';
 
 import { EXIT, type ExitCode } from '../exit.ts';
 import { listProcesses, readProcess, type ProcessInfo } from './process-list.ts';
 import { exitCodeOfSignal } from './signals.ts';
+import { killTreeOnWindows } from './taskkill.ts';
 import { Watchdog } from './watchdog.ts';
-import { killTreeOnWindows, launchOnWindows, type Environment } from './windows.ts';
 
 export interface ProcessTreeOptions {
   readonly command: readonly string[];
-  readonly environment: Environment;
+  readonly environment: NodeJS.ProcessEnv;
   readonly stdio: StdioOptions;
   /**
    * Starts the command in a session and a process group of its own. Signals of the terminal do not
@@ -56,18 +58,14 @@ export class ProcessTree {
 
   constructor({ command, environment, stdio, hasOwnGroup, graceMs = 0, report }: ProcessTreeOptions) {
     const [program = '', ...args] = command;
-    const launch = IS_WINDOWS
-      ? launchOnWindows(command, environment)
-      : { program, args, environment, isVerbatim: false };
     this.#hasOwnGroup = hasOwnGroup && !IS_WINDOWS;
     this.#report = report;
     // First, so that the command never runs without it.
     this.#watchdog = IS_WINDOWS ? null : new Watchdog(this.#mark, report);
-    this.child = spawn(launch.program, launch.args, {
+    this.child = spawn(program, args, {
       stdio,
-      env: { ...launch.environment, [MARK]: this.#mark.slice(MARK.length + 1) },
+      env: { ...environment, [MARK]: this.#mark.slice(MARK.length + 1) },
       detached: this.#hasOwnGroup,
-      windowsVerbatimArguments: launch.isVerbatim,
     });
     this.#startedAt = this.child.pid === undefined ? 0 : (readProcess(this.child.pid)?.startedAt ?? 0);
     this.setGrace(graceMs);

@@ -1,6 +1,8 @@
 /** Finds the runs in progress that a new version of a service would hold. */
 import { readFile } from 'node:fs/promises';
 
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js';
+
 import { KvorumError } from '../errors.ts';
 import type { ExportedRun, RunsExport } from '../kit/flow/run-export.ts';
 import type { DeclaredFlow } from '../kit/flow/run/run-types.ts';
@@ -77,11 +79,9 @@ function parseExport(bytes: Uint8Array, file: string): RunsExport {
       cause,
       details: { option: 'file' },
     });
-  // Windows PowerShell redirects into UTF-16. The decoder drops the byte order mark.
-  const text = new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8').decode(bytes);
   let parsed: Partial<RunsExport> | null;
   try {
-    parsed = JSON.parse(text) as Partial<RunsExport> | null;
+    parsed = JSON.parse(legacyHookDecode(bytes)) as Partial<RunsExport> | null;
   } catch (error) {
     throw invalid(error);
   }

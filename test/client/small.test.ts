@@ -82,6 +82,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/base/list-cursor.ts',
     'src/base/name-addresses.ts',
     'src/base/name-resolver.ts',
+    'src/base/node-version.ts',
     'src/base/prefix-end.ts',
     'src/base/race.ts',
     'src/base/random-id.ts',

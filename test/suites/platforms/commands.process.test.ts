@@ -71,7 +71,7 @@ test('a command that does not exist has exit code 127', async () => {
 
 test('a line break for a batch file is refused, and the lock is released', needs('windows'), async () => {
   const { code, stderr } = await kvorum(['lock', 'lines', '--', 'print-args', 'one\ntwo'], { env });
-  expect([code, stderr]).toEqual([2, expect.stringMatching(/ERR_INVALID_ARGUMENT: .* cannot contain a line break/)]);
+  expect([code, stderr]).toEqual([1, expect.stringMatching(/cannot contain line breaks/)]);
   expect(await kvorum(['lock', 'lines', '--wait', '0s', '--', 'print-args'], { env })).toMatchObject({ code: 7 });
 });
 
