@@ -3,7 +3,6 @@ import { Command, CommanderError } from 'commander';
 
 import { VERSION } from '../src/node/types/versions.ts';
 import { buildCommand, buildGroup, configKeys, type Context } from './command.ts';
-import { synonymOf } from './parsing/command-synonyms.ts';
 import { COMMANDS } from './commands.ts';
 import { EXIT } from './exit.ts';
 
@@ -53,19 +52,11 @@ function configure(command: Command, fullName: string): void {
         const hint = hasOptionBelow(command, flag)
           ? `(Put ${flag} after the command: ${fullName} COMMAND ${flag})\n`
           : '';
-        write(withSynonym(message, command).replace(/^error: /, 'kvorum: ERR_INVALID_ARGUMENT: ') + hint);
+        write(message.replace(/^error: /, 'kvorum: ERR_INVALID_ARGUMENT: ') + hint);
       },
     })
     .showHelpAfterError(`Run \`${fullName} --help\` for help.`);
   for (const below of command.commands) configure(below, `${fullName} ${below.name()}`);
-}
-
-/** Replaces the suggestion for an unknown command, if a subcommand has the same meaning. */
-function withSynonym(message: string, { commands }: Command): string {
-  const [problem, typed = ''] = /^error: unknown command '(.*)'/u.exec(message) ?? [];
-  const names = commands.map((below) => below.name());
-  const meant = synonymOf(typed, names);
-  return meant === undefined ? message : `${problem}\n(Did you mean ${meant}?)\n`;
 }
 
 /** Whether a subcommand has the option, which etcdctl also takes before the subcommand. */

@@ -51,7 +51,7 @@ export const found: CommandDeclaration<typeof OPTIONS> = {
     'A majority of the voters must answer, and no instance may have a cluster. If the instances have backups, FILE is required.\n' +
     'The command is the first member, and removes itself when the instances have the votes. It only dials, and needs no open port.\n' +
     'With --if-needed, one instance is enough. It reads the final backup itself, and keeps all leases.\n' +
-    'With --above, with --end-tokens, or for instances of 0.7.0, the command restores that backup instead, which ends all leases.\n' +
+    'With --above or --end-tokens, the command restores that backup instead, which ends all leases.\n' +
     'It then needs the credentials for the backups, and FILE may name their place.',
   args: [['[FILE]', FILE[1]]],
   options: OPTIONS,

@@ -23,7 +23,7 @@ interface Checked extends SnapshotHeader {
   readonly records: number;
 }
 
-const NO_CONFIRMATION = 'no endpoint takes a confirmation: name a member, and upgrade it if it runs an earlier release';
+const NO_CONFIRMATION = 'no endpoint takes a confirmation: name a member';
 
 const SAVE_OPTIONS = {
   stale: option({
@@ -90,13 +90,11 @@ function warn(message: string): void {
 
 async function confirmOrWarn(connection: Connection): Promise<void> {
   await confirmAtAny(connection).catch((error: unknown) => {
-    // An earlier release has counted the snapshot when it sent it.
-    if (KvorumError.is(error, 'ERR_NOT_FOUND')) return;
     warn(`the file is complete, but not confirmed as a backup: ${messageOf(error)}; run \`kvorum snapshot confirm\``);
   });
 }
 
-/** Rejects ERR_NOT_FOUND only if all endpoints are agents, or of an earlier release. */
+/** Rejects ERR_NOT_FOUND only if all endpoints are agents. */
 async function confirmAtAny(connection: Connection): Promise<void> {
   const { callJson } = await import('../requests/client.ts');
   const failures: unknown[] = [];

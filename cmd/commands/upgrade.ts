@@ -1,7 +1,6 @@
 /** `kvorum upgrade`: how far a rolling upgrade is, and its last step. */
-import { KvorumError } from '../../src/errors.ts';
 import type { Connection } from '../requests/client.ts';
-import type { Member, View } from '../output/cluster-view.ts';
+import type { Cluster, Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../requests/connection.ts';
 import { EXIT, type ExitCode } from '../exit.ts';
@@ -33,9 +32,6 @@ interface Progress {
   readonly members: readonly Member[];
 }
 
-/** Nodes of this level do not report versions. */
-const FIRST_FEATURE_LEVEL = 2;
-
 export const upgrade: CommandDeclaration<typeof OPTIONS> = {
   name: 'upgrade',
   summary: 'show how far a rolling upgrade is, or finish it',
@@ -52,31 +48,18 @@ export const upgrade: CommandDeclaration<typeof OPTIONS> = {
   ],
   run: async ({ values }) => {
     const connection = connectionOf(values);
-    const { allViews } = await import('../output/cluster-view.ts');
-    const views = await allViews(connection);
-    if (values.finish) return await finish(values, connection, views);
-    const progress = await progressOf(views);
+    if (values.finish) return await finish(values, connection);
+    const { allViews, bestOf } = await import('../output/cluster-view.ts');
+    const progress = progressOf(bestOf((await allViews(connection)).map(({ cluster }) => cluster)));
     await printAnswer(values, progress, shown(progress));
     return EXIT.ok;
   },
 };
 
-/**
- * Finishes the upgrade. Nodes of the first release do not know this call, so other nodes get it.
- */
-async function finish(
-  values: Values<typeof OPTIONS>,
-  connection: Connection,
-  views: readonly View[],
-): Promise<ExitCode> {
-  const endpoints = views.filter(({ cluster }) => cluster.featureLevel !== undefined).map(({ endpoint }) => endpoint);
-  if (endpoints.length === 0) {
-    const names = views.map(({ cluster }) => cluster.name).join(', ');
-    throw new KvorumError('ERR_FEATURE_LEVEL', `there is no upgrade to finish: ${names} run the older version`);
-  }
+async function finish(values: Values<typeof OPTIONS>, connection: Connection): Promise<ExitCode> {
   const { callJson } = await import('../requests/client.ts');
   const request = { method: 'POST', path: '/v1/cluster/upgrade', repeatable: true } as const;
-  const answer = await callJson({ ...connection, endpoints }, request);
+  const answer = await callJson(connection, request);
   const { featureLevel, changed } = answer as { readonly featureLevel: number; readonly changed: boolean };
   const text = changed
     ? `the upgrade is finished: the cluster has feature level ${featureLevel}\n`
@@ -85,15 +68,7 @@ async function finish(
   return EXIT.ok;
 }
 
-async function progressOf(views: readonly View[]): Promise<Progress> {
-  const { bestOf } = await import('../output/cluster-view.ts');
-  const clusters = views.map(({ cluster }) => cluster);
-  const telling = clusters.filter(({ featureLevel }) => featureLevel !== undefined);
-  const {
-    clusterId,
-    featureLevel = FIRST_FEATURE_LEVEL,
-    members: all,
-  } = bestOf(telling.length > 0 ? telling : clusters);
+function progressOf({ clusterId, featureLevel, members: all }: Cluster): Progress {
   const members = all.filter(({ role }) => role !== 'agent');
   const supported = Math.max(featureLevel, ...members.map((member) => member.featureLevel ?? featureLevel));
   return { clusterId, featureLevel, supported, next: nextStep(members, featureLevel, supported), members };
@@ -106,11 +81,11 @@ function nextStep(members: readonly Member[], featureLevel: number, supported: n
 }
 
 function isBehind({ featureLevel }: Member, supported: number): boolean {
-  return typeof featureLevel === 'number' && featureLevel < supported;
+  return featureLevel !== null && featureLevel < supported;
 }
 
 function isReachable({ health, featureLevel }: Member): boolean {
-  return health !== 'unreachable' && typeof featureLevel === 'number';
+  return health !== 'unreachable' && featureLevel !== null;
 }
 
 function shown(progress: Progress): string {
@@ -121,7 +96,7 @@ function shown(progress: Progress): string {
       health,
       version ?? '-',
       String(featureLevel ?? '-'),
-      protocols === undefined || protocols === null ? '-' : [...new Set(protocols)].join('-'),
+      protocols === null ? '-' : [...new Set(protocols)].join('-'),
     ].map(printable),
   );
   return (

@@ -3,7 +3,6 @@ import type { ClusterStats } from '../../src/api/inspect.ts';
 import type { ClusterInfo } from '../../src/api/kvorum-node.ts';
 import { DEFAULT_USAGE_ROWS, MAX_PAGE } from '../../src/api/limits.ts';
 import { sumRequests } from '../../src/api/request-rates.ts';
-import { KvorumError } from '../../src/errors.ts';
 import type { KeyUsage, PrefixUsage, Usage } from '../../src/kv/usage.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../requests/connection.ts';
@@ -55,12 +54,7 @@ const keys: CommandDeclaration<typeof KEYS_OPTIONS> = {
     const { delimiter, limit, keyEncoding } = values;
     const query = { ...(prefix === '' ? { keyEncoding } : encodePrefix(prefix, keyEncoding)), delimiter, limit };
     const request = { method: 'GET', path: '/v1/usage', query: { ...query, consistency: 'stale' } } as const;
-    const usage = (await callJson(connectionOf(values), request).catch((error: unknown) => {
-      if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
-      throw new KvorumError('ERR_NOT_FOUND', 'this node is of an earlier release: ask an upgraded node', {
-        cause: error,
-      });
-    })) as JsonUsage;
+    const usage = (await callJson(connectionOf(values), request)) as JsonUsage;
     await printAnswer(values, usage, showKeys(usage));
     if (usage.omitted > 0) console.error(`${usage.omitted} smaller prefixes are not listed: see --limit`);
     return EXIT.ok;
@@ -111,7 +105,7 @@ const requests: CommandDeclaration<typeof CLIENT_OPTIONS> = {
       rows.length === 0
         ? 'no requests were counted: members count them while the cluster has an access policy\n'
         : table(['PRINCIPAL', 'REQUESTS/S', ...reporting], rows);
-    const note = missing.length === 0 ? '' : `not counted: ${missing.join(', ')} (no answer, or an earlier release)\n`;
+    const note = missing.length === 0 ? '' : `not counted: ${missing.join(', ')} (no answer)\n`;
     await printAnswer(values, sum, shown + note);
     return EXIT.ok;
   },

@@ -81,7 +81,6 @@ async function adviceFor(
 ): Promise<string> {
   const answer = await attempt(connection, endpoint, { method: 'GET', path: '/metrics' }).catch(() => null);
   if (answer?.status !== 200) return DAMAGED;
-  // An earlier release has no such metric, and repairs nothing.
   if (new Metrics(answer.body.toString('utf8')).max('kvorum_log_damaged') !== 0)
     return adviceToReplace(cluster.name, view, manual);
   if (isOnlyVoter(view)) return `without another member, it serves only the records that it can verify: ${DAMAGED}`;
@@ -90,9 +89,6 @@ async function adviceFor(
 
 function unchecked(name: string, error: unknown): Finding {
   const { message } = error as Error;
-  const remedy = isRefusal(error)
-    ? 'use a token with the role that the refusal names'
-    : 'repeat `kvorum doctor --deep`';
-  const help = KvorumError.is(error, 'ERR_NOT_FOUND') ? 'upgrade the node' : remedy;
+  const help = isRefusal(error) ? 'use a token with the role that the refusal names' : 'repeat `kvorum doctor --deep`';
   return { check: CHECK, level: 'warn', message: `${name}: not checked: ${message}`, help };
 }

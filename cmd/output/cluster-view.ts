@@ -14,10 +14,10 @@ export interface Member {
   readonly health: string;
   readonly matchIndex: number | null;
   readonly appliedIndex: number | null;
-  /** Nodes of the first release do not report this and the next two fields. */
-  readonly version?: string | null;
-  readonly featureLevel?: number | null;
-  readonly protocols?: readonly [oldest: number, newest: number] | null;
+  /** Null, like the next two fields, while the responding node has no link to the member. */
+  readonly version: string | null;
+  readonly featureLevel: number | null;
+  readonly protocols: readonly [oldest: number, newest: number] | null;
   readonly sickness?: Sickness;
   readonly isSpare?: true;
   readonly isGone?: true;
@@ -33,7 +33,7 @@ export interface Cluster {
   readonly term: number;
   readonly revision: number;
   readonly members: readonly Member[];
-  readonly featureLevel?: number;
+  readonly featureLevel: number;
   readonly wantedVoters?: number;
 }
 

@@ -35,14 +35,14 @@ export async function revisionAt(connection: Connection, timeMs: number): Promis
       if (revision !== null) return revision;
     } catch (error) {
       if (!KvorumError.is(error)) throw error;
-      // A node of an earlier release lacks the route, and so knows no time.
+      // An agent lacks the route, and so knows no time.
       if (error.code !== 'ERR_NOT_FOUND') failures.push(error);
     }
   }
   if (failures.length === connection.endpoints.length) throw failures[0]!;
   throw new KvorumError(
     'ERR_COMPACTED',
-    `no node of --endpoints remembers the revision of ${new Date(timeMs).toISOString()}: a node of this release ` +
+    `no node of --endpoints remembers the revision of ${new Date(timeMs).toISOString()}: a member ` +
       `knows the times since its start or the last jump of the clock, for at least a day${failures.map(({ message }) => `; ${message}`).join('')}. ` +
       'Name the other members, give --revision, or take the keys from a backup with --snapshot FILE',
   );

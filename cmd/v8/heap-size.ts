@@ -10,6 +10,7 @@
 import { getHeapStatistics } from 'node:v8';
 
 import { cleanVariable } from '../../src/base/user-input.ts';
+import { KvorumError } from '../../src/errors.ts';
 import { ownLimitBytes } from '../../src/node/platform/machine/control-group.ts';
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
 import { parseFlag } from '../parsing/flag-text.ts';
@@ -44,13 +45,11 @@ export function restartWithLargerHeap(args: readonly string[]): void {
   process.execve?.(execPath, [argv0, `--max-old-space-size=${sizeMib}`, ...execArgv, ...argv.slice(1)], env);
 }
 
-/** Earlier releases start with any value of the variable, so a wrong one only causes a warning. */
 function isWanted(): boolean {
   const text = cleanVariable(process.env, 'KVORUM_GROW_HEAP') ?? 'false';
   const isSet = parseFlag(text);
-  if (isSet === null)
-    console.error(`kvorum: warning: KVORUM_GROW_HEAP: "${text}" is not true or false, and is ignored`);
-  return isSet === true;
+  if (isSet === null) throw new KvorumError('ERR_CONFIG', `KVORUM_GROW_HEAP: "${text}" is not true or false`);
+  return isSet;
 }
 
 function canRestart(args: readonly string[]): boolean {

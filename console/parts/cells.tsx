@@ -24,7 +24,6 @@ export const cellList = signal<CellList | null>(null);
 /** Keeps `cellList` up to date. A cluster that is no cell gets one request. */
 export function useCells(): void {
   usePoll<CellList>('/v1/cells', PAUSE_MS, (answer) => {
-    // A node of an earlier version lacks the route, and its cluster is no cell.
     if (KvorumError.is(answer)) return false;
     cellList.value = answer.cells.length > 1 ? answer : null;
     return cellList.value !== null;

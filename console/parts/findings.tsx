@@ -18,7 +18,7 @@ const CHIPS = { Failure: 'chip bad', Warning: 'chip warn', Advice: 'chip plain' 
 export function useProblems(): readonly Finding[] {
   const [problems, setProblems] = useState<readonly Finding[]>([]);
   usePoll<{ findings: Finding[] }>('/v1/findings', PAUSE_MS, (answer) => {
-    // An agent, or a member of an earlier release, has no findings. The next node may have them.
+    // An agent has no findings. The next node may have them.
     setProblems(KvorumError.is(answer) ? [] : problemsIn(answer.findings));
     // The cluster counts what its policy refuses.
     return !KvorumError.is(answer, 'ERR_FORBIDDEN');

@@ -86,13 +86,10 @@ function serviceText(
 /** Events of each kind that the page keeps: a busy lock does not push out the last election. */
 const MAX_EVENTS = 500;
 
-/** Nodes of older versions send no key. */
-const keyOf = ({ id, key }: ClusterEvent): string | number => key ?? id;
-
 /** Adds events, newest first, each once, whichever nodes have recorded them. */
 export function mergeEvents(before: readonly ClusterEvent[], added: readonly ClusterEvent[]): readonly ClusterEvent[] {
-  const known = new Set(before.map(keyOf));
-  const fresh = added.filter((event) => !known.has(keyOf(event)));
+  const known = new Set(before.map(({ key }) => key));
+  const fresh = added.filter(({ key }) => !known.has(key));
   if (fresh.length === 0) return before;
   const counts = new Map<string, number>();
   return [...fresh, ...before]

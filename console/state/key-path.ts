@@ -13,7 +13,10 @@ type Query = Readonly<Record<string, string | number | undefined>>;
 
 /** Path of a key. All keys go as base64url, because proxies change some of the others. */
 export function pathOfKey({ key, keyEncoding }: NamedKey, options: Query = {}): string {
-  const name = keyEncoding === 'base64url' ? key : base64url(new TextEncoder().encode(key));
+  const name =
+    keyEncoding === 'base64url'
+      ? key
+      : new TextEncoder().encode(key).toBase64({ alphabet: 'base64url', omitPadding: true });
   return withQuery(`/v1/kv/${name}`, { keyEncoding: 'base64url', ...options });
 }
 
@@ -25,10 +28,5 @@ export function withQuery(path: string, options: Query): string {
 
 export function bytesOf({ value, encoding }: Pick<Entry, 'value' | 'encoding'>): Uint8Array<ArrayBuffer> {
   if (encoding === 'utf8') return new TextEncoder().encode(value);
-  return Uint8Array.from(atob(value), (unit) => unit.charCodeAt(0));
-}
-
-function base64url(value: Uint8Array): string {
-  const text = Array.from(value, (byte) => String.fromCodePoint(byte)).join('');
-  return btoa(text).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  return Uint8Array.fromBase64(value);
 }

@@ -11,8 +11,8 @@ export interface HealthReport {
 }
 
 /**
- * Reports of the other members about `member`, one for each state, the worst first. A member of an
- * older version sends none, but the connected one has its own view in `cluster`.
+ * Reports of the other members about `member`, one for each state, the worst first. The view of the
+ * connected member is in `cluster`.
  */
 export function reportsAbout(
   member: Pick<Member, 'name' | 'health'>,

@@ -48,7 +48,7 @@ export type AllSeries = ReadonlyMap<string, MemberSeries>;
 
 /**
  * Log position of the member that sent the frame, or of the most advanced member if an agent sent
- * it. It grows with each change, also with the renewal of a lease. Null: older members send none.
+ * it. It grows with each change, also with the renewal of a lease. Null if no member has reported.
  */
 export function logPositionOf({ members }: StatsFrame, sender: string | null): number | null {
   const own = members.find(({ name }) => name === sender)?.appliedIndex ?? null;

@@ -1,11 +1,11 @@
 /**
  * Answers of the HTTP API. Most have the types of the embedded node or of the client. Answers with
- * keys or values differ in JSON. Older nodes leave out some fields.
+ * keys or values differ in JSON.
  */
 import type { ServiceSummary as CountedService } from '../../src/client/services/service-catalog.ts';
 import type { InstanceStatus } from '../../src/client/services/instance.ts';
 import type { LockInfo } from '../../src/api/coordination.ts';
-import type { ClusterEvent as RecordedEvent, LeaseSummary, LockCounts, LocksAnswer } from '../../src/api/inspect.ts';
+import type { LeaseSummary, LockCounts, LocksAnswer } from '../../src/api/inspect.ts';
 import type { KeyUsage as StoreUsage, PrefixUsage } from '../../src/kv/usage.ts';
 
 export type { InstanceStatus, ServiceInstance } from '../../src/client/services/instance.ts';
@@ -17,15 +17,18 @@ export type {
 } from '../../src/client/shards/messages.ts';
 export type { ClusterInfo as Cluster, MemberInfo as Member } from '../../src/client/transport/api.ts';
 export type { LockHolder as Holder, LockInfo as Lock } from '../../src/api/coordination.ts';
-export type { LeasesAnswer as LeaseList, LeaseSummary, LockSummary, PastShardOwner } from '../../src/api/inspect.ts';
+export type {
+  ClusterEvent,
+  LeasesAnswer as LeaseList,
+  LeaseSummary,
+  LockSummary,
+  PastShardOwner,
+} from '../../src/api/inspect.ts';
 
 /** The page needs the role `monitor`, so it gets the totals. */
 export type LockList = LocksAnswer & { readonly totals: LockCounts };
 
 export type Waiter = LockInfo['queue'][number];
-
-/** Nodes of older versions send no key. */
-export type ClusterEvent = Omit<RecordedEvent, 'key'> & Partial<Pick<RecordedEvent, 'key'>>;
 
 export interface KeyEntry {
   readonly key: string;
@@ -74,9 +77,8 @@ export type ListKeys = (query: Readonly<Record<string, string | number | undefin
 export interface Version extends Partial<Omit<KeyEntry, 'key' | 'keyEncoding'>> {
   readonly type: 'put' | 'delete';
   readonly modRevision: number;
-  /** Absent in the answers of older nodes. */
-  readonly modifiedMs?: number | null;
-  readonly modifiedBy?: string | null;
+  readonly modifiedMs: number | null;
+  readonly modifiedBy: string | null;
 }
 
 export interface Lease extends Omit<LeaseSummary, 'keys' | 'locks'> {

@@ -69,10 +69,8 @@ export const status = computed(() => {
 });
 
 const TOPICS = 'cluster,stats,events,locks,services';
-/** Interval at which the cluster is read from a member that has no feed, ms. */
-const POLL_MS = 2000;
-/** Reads before the feed is tried again. */
-const POLLS = 15;
+/** Pause before a failed stream is opened again, ms. */
+const RETRY_MS = 2000;
 /** Time until a hidden tab closes its stream: a browser has six connections to one address. */
 const HIDDEN_MS = 10_000;
 
@@ -139,12 +137,9 @@ async function follow(signal: AbortSignal): Promise<void> {
       else if (KvorumError.is(error, 'ERR_FORBIDDEN')) {
         missingPermission.value = error.message;
         needsToken.value = true;
-      }
-      // A member of an older version has no feed. Its successor may have one.
-      else if (KvorumError.is(error, 'ERR_NOT_FOUND')) await poll(signal);
-      else {
+      } else {
         if (!connection.needsSignIn.value) reportError(error);
-        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     }
   }
@@ -204,16 +199,4 @@ function takeStats(frame: StatsFrame): void {
   statsAt.value = frame.timeMs;
   clockLeadMs = frame.timeMs - Date.now();
   returnHome();
-}
-
-/** Reads the cluster for some time from a member that has no feed. */
-async function poll(signal: AbortSignal): Promise<void> {
-  for (let round = 0; round < POLLS && !signal.aborted; round++) {
-    const { data } = await connection.call<Cluster>({ method: 'GET', path: '/v1/cluster' }, { signal });
-    if (data.revision !== cluster.value?.revision) changes.value++;
-    cluster.value = data;
-    heardAt.value = Date.now();
-    expectNews();
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-  }
 }

@@ -88,7 +88,6 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
   const { key = '', shard: chosen } = address.value.options;
   const selected = key === '' || data === null ? chosen : String(shardOfKey(key, data.shards));
   const failing = useFailing(name);
-  // A member of an older version has no loads.
   const loads = useLoad<{ readonly loads: Loads }>(`/v1/shards/${encodeURIComponent(name)}/load`).data?.loads ?? [];
   const hasLoads = loads.some((load) => load !== null);
   const most = loads.reduce<number>((max, load) => Math.max(max, load ?? 0), 0);

@@ -150,9 +150,7 @@ function RequestsByPrincipal(): JSX.Element {
           ]}
         />
       )}
-      {data !== null && missing.length > 0 && (
-        <p class="soft">Not counted: {missing.join(', ')} (no answer, or an earlier release).</p>
-      )}
+      {data !== null && missing.length > 0 && <p class="soft">Not counted: {missing.join(', ')} (no answer).</p>}
     </section>
   );
 }

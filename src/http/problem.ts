@@ -39,7 +39,7 @@ export function problemOf(error: KvorumError, requestId: string, status: number 
   return { status, json: `${json}}`, retryAfter: isBusy ? 1 : null };
 }
 
-/** Error for a path without a route. Commands of 0.8.0 and earlier match its first three words. */
+/** Error for a path without a route. */
 export function unknownPath(advice = ''): KvorumError {
   return new KvorumError('ERR_NOT_FOUND', `no such resource${advice}`, { details: { isUnknownPath: true } });
 }

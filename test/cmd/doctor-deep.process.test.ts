@@ -68,13 +68,11 @@ const answers: readonly (readonly [string, string, Failure])[] = [
     'n1: not checked: the node ended the check early → repeat `kvorum doctor --deep --endpoints URL`',
     (_, response) => !!response.end(report({ done: false })),
   ],
-  ['a node of an older version', 'n1: not checked: detail of ERR_NOT_FOUND → upgrade the node', () => false],
 ];
 
 test.each([
   ['of the state', 'kvorum_log_damaged{group="1"} 0', /^the member repairs itself from another one/u],
   ['of the log', 'kvorum_log_damaged{group="1"} 1', /run `kvorum member remove n1 --endpoints \S+`, and let it join/u],
-  ['at an earlier release', '', /run `kvorum member remove n1 --endpoints \S+`, and let it join/u],
 ])('the advice for damage %s in a cluster', async (_, metrics, help) => {
   const reports = report({ done: false }) + report({ damage: ['a is damaged at offset 7', 'b'] });
   const body = new Map([

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, test } from 'vitest';
 
 import { MEMORY_LIMIT_BYTES } from '../../src/node/platform/machine/default-budget.ts';
-import { cleanEnvironment, ENTRY } from '../support/cli.ts';
+import { cleanEnvironment, ENTRY, kvorum } from '../support/cli.ts';
 
 const MIB = 2 ** 20;
 
@@ -43,10 +43,14 @@ interface Setting {
 }
 
 /** Returns the flags of Node.js with which a command has run. */
-async function flagsOf(
-  { limitMib = 2048, hardMib, args = ['start'], flags = [], env, stdio }: Setting,
-  warning = '',
-): Promise<string[]> {
+async function flagsOf({
+  limitMib = 2048,
+  hardMib,
+  args = ['start'],
+  flags = [],
+  env,
+  stdio,
+}: Setting): Promise<string[]> {
   const script = container(limitMib) + (hardMib === undefined ? '' : reservation(hardMib));
   const preload = `--import=data:text/javascript,${encodeURIComponent(script)}`;
   const child = spawn(process.execPath, [preload, ...flags, ENTRY, ...args, '--help'], {
@@ -54,7 +58,7 @@ async function flagsOf(
     stdio,
   });
   const [stdout, stderr, ended] = await Promise.all([text(child.stdout!), text(child.stderr!), once(child, 'exit')]);
-  expect({ stderr, ended }).toEqual({ stderr: warning, ended: [0, null] });
+  expect({ stderr, ended }).toEqual({ stderr: '', ended: [0, null] });
   expect(stdout).toContain(`Usage: kvorum ${args[0]}`);
   const report = JSON.parse(stdout.trim().split('\n').at(-1)!) as { pid: number; flags: string[] };
   expect(report.pid).toBe(child.pid);
@@ -70,9 +74,9 @@ describe.runIf(process.platform === 'linux' && MEMORY_LIMIT_BYTES >= 2048 * MIB)
     expect(await flagsOf({ env: { KVORUM_GROW_HEAP: value } })).toEqual(['--max-old-space-size=1536']);
   });
 
-  test('another value is ignored, with a warning', async () => {
-    const warning = 'kvorum: warning: KVORUM_GROW_HEAP: "off" is not true or false, and is ignored\n';
-    expect(await flagsOf({ env: { KVORUM_GROW_HEAP: 'off' } }, warning)).toEqual([]);
+  test('another value is refused', async () => {
+    const stderr = 'kvorum: ERR_CONFIG: KVORUM_GROW_HEAP: "off" is not true or false\n';
+    expect(await kvorum(['start'], { env: { KVORUM_GROW_HEAP: 'off' } })).toMatchObject({ code: 1, stderr });
   });
 
   test('a small container keeps 384 MiB outside of the heap, and other flags stay', async () => {

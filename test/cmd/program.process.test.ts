@@ -137,9 +137,6 @@ describe('help', () => {
 describe('usage errors: exit code 2, one line with the error, one line with the help command', () => {
   test.each([
     [['strat'], /unknown command 'strat'\n\(Did you mean start\?\)/],
-    [['set', 'a', '1'], /unknown command 'set'\n\(Did you mean put\?\)\nRun/],
-    [['rm', 'a'], /unknown command 'rm'\n\(Did you mean del\?\)/],
-    [['member', 'ls'], /unknown command 'ls'\n\(Did you mean list\?\)/],
     [['get'], /missing required argument 'KEY'/],
     [['get', 'a', '--fo'], /unknown option '--fo'/],
     [['get', 'a', 'b'], /too many arguments/],

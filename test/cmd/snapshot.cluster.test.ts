@@ -90,12 +90,12 @@ describe('kvorum snapshot save', () => {
     expect(await lastSeconds()).toBeGreaterThanOrEqual(before);
   });
 
-  test('`confirm` passes by an earlier release, and fails if no endpoint takes it', async () => {
-    const old = await FakeNode.start();
-    onTestFinished(async () => await old.close());
+  test('`confirm` passes by a node without the route, and fails if no endpoint takes it', async () => {
+    const other = await FakeNode.start();
+    onTestFinished(async () => await other.close());
     const confirm = (...urls: readonly string[]) => inProcess(['snapshot', 'confirm', '--endpoints', urls.join()]);
-    expect(await confirm(old.url, node.url!)).toMatchObject({ code: 0, stdout: 'confirmed the backup\n' });
-    expect(await confirm(old.url)).toMatchObject({ code: 3, stderr: expect.stringContaining('upgrade it') });
+    expect(await confirm(other.url, node.url!)).toMatchObject({ code: 0, stdout: 'confirmed the backup\n' });
+    expect(await confirm(other.url)).toMatchObject({ code: 3, stderr: expect.stringContaining('name a member') });
   });
 
   test('has every write that was acknowledged before', async () => {

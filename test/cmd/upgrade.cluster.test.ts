@@ -12,7 +12,7 @@ interface Versions {
 }
 
 const NEW: Versions = { version: '0.2.0', featureLevel: 3, protocols: [1, 2] };
-const OLD: Versions = { version: null, featureLevel: 2, protocols: [1, 1] };
+const OLD: Versions = { version: '0.1.0', featureLevel: 2, protocols: [1, 1] };
 const UNKNOWN: Versions = { version: null, featureLevel: null, protocols: null, health: 'unreachable' };
 
 let nodes: FakeNode[];
@@ -23,19 +23,17 @@ afterEach(async () => {
   await Promise.all(nodes.map(async (node) => await node.close()));
 });
 
-/** Sets the node's answers. A node without `featureLevel` is one of the first release. */
-function answers(node: FakeNode, members: readonly Versions[], featureLevel?: number): void {
+function answers(node: FakeNode, members: readonly Versions[], featureLevel: number): void {
   const named = members.map((member, i) => ({ name: `n${i + 1}`, role: 'voter', health: 'alive', ...member }));
   const agent = { name: 'a1', role: 'agent', health: 'alive', ...OLD };
   const cluster = { clusterId: '77', name: node.name, leader: 'n1', term: 3, revision: 9, members: [...named, agent] };
   node.failure = ({ method, path }, response) => {
     if (method === 'POST') {
-      if (featureLevel === undefined) problem(response, 404, 'ERR_NOT_FOUND');
-      else response.end(JSON.stringify({ featureLevel: 3, changed: featureLevel < 3 }));
+      response.end(JSON.stringify({ featureLevel: 3, changed: featureLevel < 3 }));
       return true;
     }
     if (path !== '/v1/cluster') return false;
-    response.end(JSON.stringify(featureLevel === undefined ? cluster : { ...cluster, featureLevel }));
+    response.end(JSON.stringify({ ...cluster, featureLevel }));
     return true;
   };
 }
@@ -55,7 +53,7 @@ describe('kvorum upgrade', () => {
         '',
         'NAME  ROLE   HEALTH       VERSION  SUPPORTS  PROTOCOL',
         'n1    voter  alive        0.2.0    3         1-2',
-        'n2    voter  alive        -        2         1',
+        'n2    voter  alive        0.1.0    2         1',
         'n3    voter  unreachable  -        -         -',
         '',
         'next: upgrade n2, one at a time; until then, members can go back to the older version',
@@ -78,45 +76,25 @@ describe('kvorum upgrade', () => {
       next,
     });
   });
-
-  test('prefers a node that reports versions to a leader of the first release', async () => {
-    answers(nodes[0]!, [{}, {}]);
-    answers(nodes[1]!, [OLD, NEW], 2);
-    nodes[1]!.name = 'n2';
-    expect((await run()).stdout).toMatch(/next: upgrade n1,/);
-    answers(nodes[1]!, [{}, {}]);
-    expect((await run()).stdout).toMatch(/feature level 2\n[^]*nothing to do/);
-  });
 });
 
 describe('kvorum upgrade --finish', () => {
-  test('asks a node that knows the call, and may be repeated', async () => {
-    answers(nodes[0]!, [{}, {}]);
-    answers(nodes[1]!, [NEW, NEW], 2);
+  test('may be repeated', async () => {
+    for (const node of nodes) answers(node, [NEW, NEW], 2);
     const finished = await run('--finish');
     expect([finished.code, finished.stdout]).toEqual([0, 'the upgrade is finished: the cluster has feature level 3\n']);
-    expect(nodes[0]!.seen.map(({ method }) => method)).toEqual(['GET']);
-    answers(nodes[1]!, [NEW, NEW], 3);
+    for (const node of nodes) answers(node, [NEW, NEW], 3);
     const again = await run('--finish', '-o', 'json');
     expect([again.code, JSON.parse(again.stdout)]).toEqual([0, { featureLevel: 3, changed: false }]);
   });
 
-  test('ends with 4 when a member is not upgraded, or all nodes are of the first release', async () => {
-    for (const node of nodes) answers(node, [{}, {}]);
-    expect(await run('--finish')).toMatchObject({
-      code: 4,
-      stderr: expect.stringMatching(/ERR_FEATURE_LEVEL/) as string,
-    });
-    answers(nodes[1]!, [NEW, OLD], 2);
-    const { failure } = nodes[1]!;
-    nodes[1]!.failure = (request, response) => {
-      if (request.method !== 'POST') return failure(request, response);
-      problem(response, 409, 'ERR_FEATURE_LEVEL');
-      return true;
-    };
-    expect(await run('--finish')).toMatchObject({
-      code: 4,
-      stderr: expect.stringMatching(/ERR_FEATURE_LEVEL/) as string,
-    });
+  test('ends with 4 when a member is not upgraded', async () => {
+    for (const node of nodes) {
+      node.failure = (_, response) => {
+        problem(response, 409, 'ERR_FEATURE_LEVEL');
+        return true;
+      };
+    }
+    expect(await run('--finish')).toMatchObject({ code: 4, stderr: expect.stringMatching(/ERR_FEATURE_LEVEL/) });
   });
 });

@@ -8,7 +8,7 @@ const event = (
   subject: string,
   detail: Readonly<Record<string, unknown>> = {},
   id = 1,
-): ClusterEvent => ({ id, timeMs: id, node: 'n1', kind, subject, detail: { change: '', ...detail } });
+): ClusterEvent => ({ id, key: String(id), timeMs: id, node: 'n1', kind, subject, detail: { change: '', ...detail } });
 
 test.each([
   [event('leader', 'n2', { change: 'elected', term: 8, tookMs: 340 }), 'n2 elected leader in 0.34 s (term 8)'],

@@ -21,8 +21,8 @@ export interface Subscription {
 /** Position of a stream: its last event, and digests of the sent states. */
 export interface Position {
   readonly event: number;
-  /** Key of the event, which is the same on all nodes; null in the position of an older node. */
-  readonly key: string | null;
+  /** Key of the event, which is the same on all nodes. */
+  readonly key: string;
   readonly digests: readonly string[];
 }
 
@@ -159,8 +159,6 @@ function eventBefore({ events }: FeedHub, position: Position | null): number {
   const first = events.before(FIRST_EVENTS);
   if (position === null) return first;
   const { event, key } = position;
-  // The clock of the earlier node may have been ahead of this one.
-  if (key === null) return Math.min(event, events.newest);
   const own = events.idOf(key);
   if (own === null) return Math.min(event, first);
   return Math.max(0, own - OVERLAP_US);
@@ -180,8 +178,7 @@ export function positionOf(id: string, topics: number): Position {
   if (Array.isArray(fields)) {
     const [event, ...digests] = fields as unknown[];
     const areTexts = digests.every((digest) => typeof digest === 'string');
-    if (Number.isSafeInteger(event) && areTexts)
-      return { event: event as number, digests, key: digests[topics] ?? null };
+    if (Number.isSafeInteger(event) && areTexts) return { event: event as number, digests, key: digests[topics] ?? '' };
   }
   throw new KvorumError('ERR_INVALID_ARGUMENT', 'Last-Event-ID is not the id of an event of a feed', {
     details: { header: 'last-event-id' },

@@ -242,10 +242,9 @@ export const WATCH_ROUTES: readonly Route[] = [
     query: QUERY,
     headers: {
       'Last-Event-ID': 'id of the last event that came: continue after it; overrides from',
-      // A header, because older nodes would refuse an unknown option of the query.
       'Kvorum-Folders':
         'Names with commas between them, up to 1024 characters. With prefix jobs/, "3,17" asks only for the keys below ' +
-        'jobs/3/ and jobs/17/. A progress event follows other changes within a second. Older nodes send all keys',
+        'jobs/3/ and jobs/17/. A progress event follows other changes within a second',
     },
     answers: {
       200: {
