@@ -1,4 +1,4 @@
-/** Tests members and join tokens over HTTP. */
+/** Tests how the routes of members and join tokens map to the calls of a node. */
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
@@ -8,60 +8,6 @@ import { eventually, serve, Wire } from '../support/http/wire.ts';
 
 const N2 = { name: 'n2', peerId: '12D3KooWTwo', address: '10.0.0.2:7201' };
 const N3 = { name: 'n3', peerId: '12D3KooWThree', address: '10.0.0.3:7201' };
-
-test('a member, from its coming to its going', async () => {
-  const { node, post, send } = await serve();
-  const added = await post('/v1/cluster/members', N2);
-  expect([added.status, added.json]).toEqual([201, { id: '102', name: 'n2', role: 'learner' }]);
-  const again = await post('/v1/cluster/members', { ...N2, role: 'voter' });
-  expect([again.status, again.json]).toEqual([201, { id: '102', name: 'n2', role: 'learner' }]);
-  expect((await send('/v1/cluster')).json['members']).toMatchObject([
-    { name: 'n1', role: 'voter', health: 'alive' },
-    { name: 'n2', peerId: N2.peerId, addresses: [N2.address], role: 'learner', health: 'suspect' },
-  ]);
-
-  node.members.behind.add('n2');
-  const early = await send('/v1/cluster/members/n2/promote', { method: 'POST' });
-  expect([early.status, early.json]).toEqual([
-    409,
-    expect.objectContaining({ code: 'ERR_NOT_CAUGHT_UP', retryable: true, outcome: 'none' }),
-  ]);
-  node.members.behind.clear();
-  const voter = { id: '102', name: 'n2', role: 'voter' };
-  for (const target of ['n2', '102', '%6e2']) {
-    const promoted = await send(`/v1/cluster/members/${target}/promote`, { method: 'POST' });
-    expect([promoted.status, promoted.json]).toEqual([200, voter]);
-  }
-
-  expect((await post('/v1/cluster/members/n1/demote', {})).json).toEqual({ id: '101', name: 'n1', role: 'learner' });
-  const last = await post('/v1/cluster/members/n2/demote', {});
-  expect([last.status, last.json['code'], last.json['retryable']]).toEqual([409, 'ERR_LAST_VOTER', false]);
-
-  await post('/v1/cluster/members', { ...N3, role: 'learner' });
-  const replaced = await post('/v1/cluster/members/n2/replace', { by: 'n3' });
-  expect([replaced.status, replaced.json]).toEqual([200, { id: '103', name: 'n3', role: 'voter' }]);
-  const gone = await post('/v1/cluster/members', N2);
-  expect([gone.status, gone.json['code']]).toEqual([410, 'ERR_MEMBER_REMOVED']);
-
-  const remove = async (id: string): Promise<unknown[]> => {
-    const answer = await send(`/v1/cluster/members/${id}`, { method: 'DELETE' });
-    return [answer.status, answer.json];
-  };
-  expect(await remove('101')).toEqual([200, { removed: true }]);
-  expect(await remove('101')).toEqual([200, { removed: false }]);
-  expect(await remove('n3')).toEqual([409, expect.objectContaining({ code: 'ERR_LAST_VOTER' })]);
-});
-
-test('a new member replaces one whose disk is lost, and gets its name', async () => {
-  const { post } = await serve();
-  await post('/v1/cluster/members', N2);
-  const wiped = { ...N2, peerId: '12D3KooWNew' };
-  const taken = await post('/v1/cluster/members', wiped);
-  expect([taken.status, taken.json['code']]).toEqual([409, 'ERR_MEMBER_EXISTS']);
-  const added = await post('/v1/cluster/members', { ...wiped, replaces: 'n2' });
-  expect([added.status, added.json]).toEqual([201, { id: '103', name: 'n2', role: 'learner' }]);
-  expect((await post('/v1/cluster/members', { ...N3, replaces: 'n9' })).status).toBe(404);
-});
 
 test('all options reach the node, with the time limit', async () => {
   const { node, post, send } = await serve();

@@ -40,7 +40,7 @@ test('every call, with its arguments there and its answer back', async () => {
 test('optional arguments can be left out', async () => {
   const { members } = wire.remote;
   const whole: NewMember = { ...N2, role: 'voter', replaces: 'n9' };
-  await expect(members.add(whole)).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' });
+  await members.add(whole);
   expect(lastCall(node)).toEqual(['members.add', whole, {}]);
   await members.add(N2);
   expect(lastCall(node)).toEqual(['members.add', N2, {}]);

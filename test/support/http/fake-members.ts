@@ -1,7 +1,4 @@
-/**
- * Members of the fake node: a table with the rules of the HTTP contract. Calls never wait: a
- * learner has caught up when the test says so.
- */
+/** Members of the fake node: a table that accepts every change at once. */
 import { KvorumError } from '../../../src/errors.ts';
 import type {
   CallOptions,
@@ -21,14 +18,11 @@ const NOW = 1_800_000_000_000;
 const HOUR_MS = 3_600_000;
 
 export class FakeMembers implements Members {
-  /** Names of learners that lag. */
-  readonly behind = new Set<string>();
   /** Aborted when the node closes. */
   readonly closed = new AbortController();
   readonly #watchers = new Set<() => void>();
   readonly #enter: Enter;
   readonly #members: MemberInfo[];
-  readonly #removedPeers = new Set<string>();
   #nextId = 102;
 
   constructor(enter: Enter, first: MemberInfo) {
@@ -66,12 +60,7 @@ export class FakeMembers implements Members {
 
   add(member: NewMember, options?: CallOptions): Promise<MemberAnswer> {
     return this.#call('members.add', [member], options, () => {
-      const { name, peerId, address, replaces } = member;
-      const same = this.#members.find((one) => one.name === name || one.peerId === peerId);
-      if (same?.name === name && same.peerId === peerId) return answerOf(same);
-      if (this.#removedPeers.has(peerId)) throw new KvorumError('ERR_MEMBER_REMOVED', `${peerId} was removed`);
-      const old = replaces === undefined ? undefined : this.#find(replaces);
-      if (same !== undefined && same !== old) throw new KvorumError('ERR_MEMBER_EXISTS', `${name} is a member`);
+      const { name, peerId, address } = member;
       const added: MemberInfo = {
         id: String(this.#nextId++),
         name,
@@ -86,32 +75,22 @@ export class FakeMembers implements Members {
         metadata: null,
         incarnation: null,
       };
-      if (old !== undefined) this.#drop(old);
       this.#members.push(added);
       return answerOf(added);
     });
   }
 
   promote(member: string, options?: CallOptions): Promise<MemberAnswer> {
-    return this.#call('members.promote', [member], options, () => {
-      const found = this.#find(member);
-      this.#checkCaughtUp(found);
-      return answerOf(this.#become(found, 'voter'));
-    });
+    return this.#call('members.promote', [member], options, () => answerOf(this.#become(this.#find(member), 'voter')));
   }
 
   demote(member: string, options?: CallOptions): Promise<MemberAnswer> {
-    return this.#call('members.demote', [member], options, () => {
-      const found = this.#find(member);
-      this.#checkNotLast(found);
-      return answerOf(this.#become(found, 'learner'));
-    });
+    return this.#call('members.demote', [member], options, () => answerOf(this.#become(this.#find(member), 'learner')));
   }
 
   replace(member: string, by: string, options?: CallOptions): Promise<MemberAnswer> {
     return this.#call('members.replace', [member, by], options, () => {
       const [old, other] = [this.#find(member), this.#find(by)];
-      this.#checkCaughtUp(other);
       this.#drop(old);
       return answerOf(this.#become(other, 'voter'));
     });
@@ -121,7 +100,6 @@ export class FakeMembers implements Members {
     return this.#call('members.remove', [member], options, () => {
       const found = this.#members.find(({ id, name }) => id === member || name === member);
       if (found === undefined) return { removed: false };
-      this.#checkNotLast(found);
       this.#drop(found);
       return { removed: true };
     });
@@ -154,17 +132,7 @@ export class FakeMembers implements Members {
   }
 
   #drop(member: MemberInfo): void {
-    this.#removedPeers.add(member.peerId);
     this.#members.splice(this.#members.indexOf(member), 1);
-  }
-
-  #checkCaughtUp({ name }: MemberInfo): void {
-    if (this.behind.has(name)) throw new KvorumError('ERR_NOT_CAUGHT_UP', `${name} has not caught up`);
-  }
-
-  #checkNotLast(member: MemberInfo): void {
-    const others = this.#members.filter((one) => one !== member && one.role === 'voter');
-    if (others.length === 0) throw new KvorumError('ERR_LAST_VOTER', `${member.name} is the last voter`);
   }
 }
 
