@@ -423,7 +423,7 @@ async function runNode(invocation: Invocation<typeof OPTIONS>): Promise<ExitCode
  * of `startNode()`, and does not know their sources.
  */
 export function explainTiming(error: unknown, given: ReadonlyMap<string, string>): unknown {
-  if (!KvorumError.is(error, 'ERR_CONFIG') || !error.message.startsWith('timing.')) return error;
+  if (!KvorumError.is(error, 'ERR_CONFIG') || error.details['option'] !== 'timing') return error;
   const sources: string[] = [];
   const rule = error.message.replaceAll(/timing\.(\w+)Ms/gu, (_, key: 'heartbeat' | 'electionTimeout' | 'tick') => {
     const source = given.get(key);

@@ -5,7 +5,7 @@
  * A cache file is `V8's data · crc32 u32`. V8 checks its own version and flags, but of the source
  * only the length, and of the data nothing. So the checksum covers both source and data.
  */
-import { createRequire, Module } from 'node:module';
+import { createRequire } from 'node:module';
 
 // `import` would evaluate all lazy exports of these modules, and so load further modules.
 const { readFileSync, renameSync, rm, writeFileSync } = process.getBuiltinModule('node:fs');
@@ -38,13 +38,12 @@ export function loadCachedScript(file: string, folder: string | null): CachedScr
   const script = new Script(source.toString('latin1'), { filename: file, ...(cachedData && { cachedData }) });
   const isCached = script.cachedDataRejected === false;
 
-  const module = new Module(file);
+  const module = { exports: {}, loaded: true };
   const require = createRequire(file);
   // Parts that are loaded later require the script, which must not run twice.
-  require.cache[file] = module;
+  require.cache[file] = module as NodeJS.Module;
   const run = script.runInThisContext() as (...parameters: unknown[]) => void;
   run(module.exports, require, module, file, path.dirname(file));
-  module.loaded = true;
 
   return {
     exports: module.exports,

@@ -26,11 +26,14 @@ export type StatusName = keyof typeof STATUS;
 /** Error that a client receives as it is. */
 export class EtcdError extends Error {
   readonly status: StatusName;
+  /** Set if clients know this error by its text. */
+  readonly known: KnownError | undefined;
 
-  constructor(status: StatusName, message: string, options?: ErrorOptions) {
+  constructor(status: StatusName, message: string, options?: ErrorOptions & { readonly known?: KnownError }) {
     super(message, options);
     this.name = 'EtcdError';
     this.status = status;
+    this.known = options?.known;
   }
 }
 
@@ -38,6 +41,8 @@ export class EtcdError extends Error {
 const KNOWN_ERRORS = {
   emptyKey: ['INVALID_ARGUMENT', 'key is not provided'],
   keyNotFound: ['INVALID_ARGUMENT', 'key not found'],
+  invalidSort: ['INVALID_ARGUMENT', 'invalid sort option'],
+  noPermission: ['INVALID_ARGUMENT', 'permission not given'],
   valueProvided: ['INVALID_ARGUMENT', 'value is provided'],
   leaseProvided: ['INVALID_ARGUMENT', 'lease is provided'],
   tooManyOperations: ['INVALID_ARGUMENT', 'too many operations in txn request'],
@@ -86,7 +91,7 @@ export type KnownError = keyof typeof KNOWN_ERRORS;
 /** Creates an error that clients know, such as `etcdError('emptyKey')`. */
 export function etcdError(name: KnownError, options?: ErrorOptions): EtcdError {
   const [status, text] = KNOWN_ERRORS[name];
-  return new EtcdError(status, `etcdserver: ${text}`, options);
+  return new EtcdError(status, `etcdserver: ${text}`, { ...options, known: name });
 }
 
 const KNOWN_BY_CODE: Readonly<Partial<Record<ErrorCode, KnownError>>> = {

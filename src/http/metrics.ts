@@ -1,8 +1,5 @@
-/**
- * HTTP metrics. Every request is counted, so counting only increments numbers in arrays. They are
- * converted for prom-client when the metrics are scraped.
- */
-import type { Registry } from 'prom-client';
+/** HTTP metrics. */
+import { Histogram, type Registry } from 'prom-client';
 
 import { warnAfterMs, type CredentialEnd } from '../base/credential-ends.ts';
 import { LiveMetrics } from '../base/live-metrics.ts';
@@ -10,9 +7,7 @@ import { LiveMetrics } from '../base/live-metrics.ts';
 const DURATIONS = 'kvorum_http_request_duration_seconds';
 
 /** Upper bounds of the duration histogram, in seconds. */
-export const BUCKETS: readonly number[] = [
-  0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
-];
+const BUCKETS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
 /**
  * Route label of requests without a route: unknown paths, and requests that could not be parsed.
@@ -28,40 +23,21 @@ export const STATUS_HUNG_UP = 499;
  */
 const REFUSED_STATUSES = ['401', '403'];
 
-interface Series {
-  readonly status: number;
-  count: number;
-  sumSeconds: number;
-  readonly buckets: Float64Array;
-}
-
 /** The counts of one route. */
 export class RouteMetrics {
   readonly labels: { readonly method: string; readonly route: string };
-  readonly series: Series[] = [];
+  /** Number of responses, by status. */
+  readonly counts = new Map<number, number>();
+  readonly #durations: Histogram;
 
-  constructor(method: string, route: string) {
+  constructor(method: string, route: string, durations: Histogram) {
     this.labels = { method, route };
+    this.#durations = durations;
   }
 
   record(status: number, seconds: number): void {
-    const series = this.#of(status);
-    series.count++;
-    series.sumSeconds += seconds;
-    for (let i = 0; i < BUCKETS.length; i++) {
-      if (seconds <= BUCKETS[i]!) {
-        series.buckets[i]!++;
-        break;
-      }
-    }
-  }
-
-  #of(status: number): Series {
-    // A route has few statuses, so a scan is faster than a map.
-    for (const series of this.series) if (series.status === status) return series;
-    const series = { status, count: 0, sumSeconds: 0, buckets: new Float64Array(BUCKETS.length) };
-    this.series.push(series);
-    return series;
+    this.counts.set(status, (this.counts.get(status) ?? 0) + 1);
+    this.#durations.observe({ ...this.labels, status: String(status) }, seconds);
   }
 }
 
@@ -119,18 +95,28 @@ export class HttpMetrics {
   };
   readonly #registry: Registry;
   readonly #live: LiveMetrics;
+  readonly #durations: Histogram;
   readonly none: RouteMetrics;
 
   constructor(registry: Registry, levels: () => Levels, credentials: CredentialState) {
     this.#registry = registry;
     this.#live = new LiveMetrics(registry);
-    this.none = this.#add('', NO_ROUTE);
+    this.#durations = new Histogram({
+      name: DURATIONS,
+      help: 'Time to answer a request, by route and status',
+      labelNames: ['method', 'route', 'status'],
+      buckets: BUCKETS,
+      registers: [registry],
+    });
+    this.none = this.of({ method: '', path: NO_ROUTE });
     this.#register(levels);
     this.#registerCredentials(credentials);
   }
 
   of(route: { readonly method: string; readonly path: string }): RouteMetrics {
-    return this.#add(route.method, route.path);
+    const metrics = new RouteMetrics(route.method, route.path, this.#durations);
+    this.#routes.push(metrics);
+    return metrics;
   }
 
   shed(reason: ShedReason): void {
@@ -140,12 +126,6 @@ export class HttpMetrics {
   /** Removes the metrics from the registry, which may outlive this server. */
   close(): void {
     for (const name of [...this.#live.names, DURATIONS]) this.#registry.removeSingleMetric(name);
-  }
-
-  #add(method: string, route: string): RouteMetrics {
-    const metrics = new RouteMetrics(method, route);
-    this.#routes.push(metrics);
-    return metrics;
   }
 
   #registerCredentials({ credentialEnds, isOpenToAnonymous }: CredentialState): void {
@@ -242,45 +222,11 @@ export class HttpMetrics {
       'Requests answered. Status 499: the client hung up first. Route (none): no such route, or not HTTP',
       ['method', 'route', 'status'],
       (report) => {
-        for (const { labels, series } of routes) {
+        for (const { labels, counts } of routes) {
           for (const status of REFUSED_STATUSES) report({ ...labels, status }, 0);
-          for (const { status, count } of series) report({ ...labels, status: String(status) }, count);
+          for (const [status, count] of counts) report({ ...labels, status: String(status) }, count);
         }
       },
     );
-    const durations = durationHistogram(DURATIONS, routes);
-    // prom-client reads only name, help, type and get() of a metric.
-    this.#registry.registerMetric(durations as unknown as Parameters<Registry['registerMetric']>[0]);
   }
-}
-
-function durationHistogram(name: string, routes: readonly RouteMetrics[]): object {
-  const help = 'Time to answer a request, by route and status';
-  return {
-    name,
-    help,
-    type: 'histogram',
-    labelNames: ['method', 'route', 'status'],
-    aggregator: 'sum',
-    reset() {
-      for (const { series } of routes) series.length = 0;
-    },
-    get() {
-      const values: { metricName: string; labels: Record<string, string | number>; value: number }[] = [];
-      for (const { labels, series } of routes) {
-        for (const { status, count, sumSeconds, buckets } of series) {
-          const shared = { ...labels, status: String(status) };
-          let below = 0;
-          for (let i = 0; i < BUCKETS.length; i++) {
-            below += buckets[i]!;
-            values.push({ metricName: `${name}_bucket`, labels: { le: BUCKETS[i]!, ...shared }, value: below });
-          }
-          values.push({ metricName: `${name}_bucket`, labels: { le: '+Inf', ...shared }, value: count });
-          values.push({ metricName: `${name}_sum`, labels: shared, value: sumSeconds });
-          values.push({ metricName: `${name}_count`, labels: shared, value: count });
-        }
-      }
-      return Promise.resolve({ name, help, type: 'histogram', aggregator: 'sum', values });
-    },
-  };
 }

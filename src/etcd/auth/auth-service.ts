@@ -62,7 +62,7 @@ export const authService: Service = (gate) => {
       change(call, { change: 'RoleDelete', role }, (policy) => edits.deleteRole(policy, role)),
     RoleGrantPermission: ({ name: role, perm }, call) => {
       const permission = perm === undefined ? null : fromEtcdPermission(perm);
-      if (permission === null) throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: permission not given');
+      if (permission === null) throw etcdError('noPermission');
       const subject = { change: 'RoleGrantPermission', role, permission: JSON.stringify(permission) };
       return change(call, subject, (policy) => edits.grantPermission(policy, role, permission));
     },

@@ -50,7 +50,7 @@ async function putPart(call: Call, step: NestedPut): Promise<NestedResponse & { 
     return await runStep(call, step);
   } catch (error) {
     // Outside a transaction, etcd reports a missing lease before a missing key.
-    const isKeyMissing = error instanceof EtcdError && error.message === etcdError('keyNotFound').message;
+    const isKeyMissing = error instanceof EtcdError && error.known === 'keyNotFound';
     if (isKeyMissing && step.lease !== null) await call.node.leases.get(step.lease, { timeoutMs: call.timeoutMs });
     throw error;
   }

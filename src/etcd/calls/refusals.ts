@@ -22,8 +22,8 @@ export function withUnknownStatus<Request, C extends Call, Response>(
     try {
       return await handler(request, call);
     } catch (error) {
-      const { status, message } = translate(error, call);
-      const isRefusal = message.startsWith('etcdserver: ') && status !== 'UNAVAILABLE';
+      const { status, message, known } = translate(error, call);
+      const isRefusal = known !== undefined && status !== 'UNAVAILABLE';
       throw isRefusal ? new EtcdError('UNKNOWN', message, { cause: error }) : error;
     }
   };

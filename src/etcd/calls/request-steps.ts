@@ -10,7 +10,7 @@ import type {
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { bytesToKey } from '../../kv/keys.ts';
 import type { KeyRange } from '../../kv/types.ts';
-import { EtcdError, etcdError } from '../errors.ts';
+import { etcdError } from '../errors.ts';
 import type { Message } from '../messages.ts';
 import { clamp, optionalLeaseIdOf, rangeOf, writtenKey } from './key-values.ts';
 
@@ -30,7 +30,7 @@ export function rangeStepOf(request: Message<'RangeRequest'>): NestedRange {
   const { start, end } = rangeOf(request);
   const { sortOrder, sortTarget } = request;
   if (typeof sortOrder === 'number' || typeof sortTarget === 'number') {
-    throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: invalid sort option');
+    throw etcdError('invalidSort');
   }
   const admitsNothing = request.maxModRevision < 0 || request.maxCreateRevision < 0;
   return {

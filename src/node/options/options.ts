@@ -188,9 +188,10 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     throw bad('a cluster of more than one node needs a secret, the same on every node');
   }
   const timing = numbers('timing', DEFAULT_TIMING, options.timing, TIMING_BOUNDS);
-  if (timing.heartbeatMs < timing.tickMs) throw bad('timing.heartbeatMs must be at least timing.tickMs');
+  const misfit = (rule: string): KvorumError => new KvorumError('ERR_CONFIG', rule, { details: { option: 'timing' } });
+  if (timing.heartbeatMs < timing.tickMs) throw misfit('timing.heartbeatMs must be at least timing.tickMs');
   if (timing.electionTimeoutMs < 2 * timing.heartbeatMs) {
-    throw bad('timing.electionTimeoutMs must be at least twice timing.heartbeatMs');
+    throw misfit('timing.electionTimeoutMs must be at least twice timing.heartbeatMs');
   }
   const limits = numbers('limits', DEFAULT_LIMITS, options.limits, LIMIT_BOUNDS);
   const http = options.http === undefined || options.http === false ? null : options.http;
