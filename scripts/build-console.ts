@@ -16,7 +16,10 @@ const folder = join(root, 'dist', 'console');
 const list = join(folder, 'kvorum-console.json');
 
 const FONT = 'node_modules/@fontsource-variable/inter';
-const PACKAGES = ['node_modules/preact', 'node_modules/@preact/signals', 'node_modules/@preact/signals-core', FONT];
+const PACKAGES = [
+  ...['preact', '@preact/signals', '@preact/signals-core', 'eventsource-parser'].map((name) => `node_modules/${name}`),
+  FONT,
+];
 
 /** The icon in the tab of the browser. */
 const ICON =

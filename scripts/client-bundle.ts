@@ -7,6 +7,7 @@ import { dirname, join, relative } from 'node:path';
 
 import { build } from 'rolldown';
 
+import { finishBundle } from './bundle-files.ts';
 import { DOC_COMMENT, reachableDeclarations } from './declarations.ts';
 
 const SOURCES = join(import.meta.dirname, '..', 'src');
@@ -44,8 +45,11 @@ export async function bundleClient(folder: string, format: 'cjs' | 'esm', hasStr
     },
   });
   const needed = output.flatMap((file) => (file.type === 'chunk' ? [...file.imports, ...file.moduleIds] : []));
-  const foreign = needed.filter((id) => /^node:|node_modules[\\/]/u.test(id.replace(SOURCES, '')));
+  const foreign = needed.filter((id) =>
+    /^node:|node_modules[\\/](?!eventsource-parser)/u.test(id.replace(SOURCES, '')),
+  );
   if (foreign.length > 0) throw new Error(`the client must load no other package: ${foreign.join(', ')}`);
+  finishBundle(folder, output);
 }
 
 /**

@@ -112,5 +112,5 @@ async function askForCluster(values: ClientValues): Promise<Cluster> {
 
 function clusterIn(answer: Answer): Cluster {
   const { clusterId, lineId } = jsonOf(answer) as { readonly clusterId: string; readonly lineId?: string };
-  return { id: lineId ?? clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
+  return { id: lineId ?? clusterId, nowMs: Date.parse(answer.headers.get('date') ?? '') || Date.now() };
 }

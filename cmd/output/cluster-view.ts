@@ -1,4 +1,5 @@
 /** Views of the cluster, one from each endpoint. */
+import { checkRelease } from '../../src/client/transport/node-answer.ts';
 import type { Sickness } from '../../src/api/sicknesses.ts';
 import type { Connection } from '../requests/client.ts';
 import { errorOfAll, explainNoResource } from '../requests/unreachable.ts';
@@ -48,7 +49,9 @@ export async function clusterAt(connection: Connection, endpoint: URL): Promise<
   const answer = await open(connection, endpoint, { method: 'GET', path: '/v1/cluster' }).catch((error: unknown) => {
     throw explainNoResource(error, [endpoint]);
   });
-  return jsonOf(await read(answer, endpoint)) as Cluster;
+  const cluster = jsonOf(await read(answer, endpoint)) as Cluster;
+  checkRelease(cluster, endpoint.origin);
+  return cluster;
 }
 
 /** Returns the view with the highest term, which has the most recent leader and members. */

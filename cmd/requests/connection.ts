@@ -87,10 +87,6 @@ export const ONCE_OPTION = {
 export function trustCertificates(file: string): void {
   // Loaded only now, because most commands need no TLS.
   const tls = process.getBuiltinModule('node:tls');
-  // Node.js 22.18 does not have these functions.
-  if (typeof tls.setDefaultCACertificates !== 'function') {
-    throw new KvorumError('ERR_CONFIG', `--ca-file needs a newer Node.js; set NODE_EXTRA_CA_CERTS=${file} instead`);
-  }
   try {
     tls.setDefaultCACertificates([...tls.getCACertificates('default'), readAuthorities(file)]);
   } catch (error) {

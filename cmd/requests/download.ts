@@ -2,6 +2,9 @@
 import { KvorumError } from '../../src/errors.ts';
 import { open, type Connection } from './client.ts';
 
+/** Time without any bytes, after which the node counts as gone. */
+const STALLED_MS = 60_000;
+
 /**
  * Requests `path` from one endpoint, and returns the body as it arrives. If the node ends it early,
  * the iteration throws.
@@ -12,7 +15,7 @@ export async function download(
   endpoint: URL,
   path: string,
 ): Promise<AsyncIterable<Uint8Array>> {
-  return brokenAsUnavailable((await open(connection, endpoint, { method: 'GET', path })).parts());
+  return brokenAsUnavailable((await open(connection, endpoint, { method: 'GET', path })).parts(STALLED_MS));
 }
 
 async function* brokenAsUnavailable(parts: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {

@@ -29,7 +29,8 @@ export function isRefusal(error: unknown): error is KvorumError {
 
 /** Returns the error of a command that no node has served. A node that refuses is not down. */
 export function errorOfAll(errors: readonly unknown[]): KvorumError {
-  return errors.find(isRefusal) ?? noNode(errors.map(messageOf));
+  const tooOld = errors.find((error) => KvorumError.is(error, 'ERR_WRONG_PROTOCOL'));
+  return errors.find(isRefusal) ?? tooOld ?? noNode(errors.map(messageOf));
 }
 
 /**
@@ -39,8 +40,7 @@ export function errorOfAll(errors: readonly unknown[]): KvorumError {
 export function explainNoResource(error: unknown, endpoints: readonly URL[]): unknown {
   const wrong = endpoints.find(({ pathname }) => pathname.length > 1);
   if (wrong === undefined || !KvorumError.is(error, 'ERR_NOT_FOUND')) return error;
-  // Nodes of 0.8.0 and earlier send only the message.
-  if (error.details['isUnknownPath'] !== true && !error.message.startsWith('no such resource')) return error;
+  if (error.details['isUnknownPath'] !== true) return error;
   const advice = `leave out ${wrong.pathname}, unless a proxy needs it`;
   return new KvorumError('ERR_CONFIG', `${wrong.href} of --endpoints is not the HTTP API of a node: ${advice}`, {
     cause: error,

@@ -11,7 +11,7 @@ const MAX_DIFFERENCE_MS = 10_000;
  */
 export async function timeAgo(connection: Connection, agoMs: number): Promise<number> {
   const { endpoint, headers } = await call(connection, { method: 'GET', path: '/v1/cluster' });
-  const nowMs = Date.parse(headers.date ?? '') || Date.now();
+  const nowMs = Date.parse(headers.get('date') ?? '') || Date.now();
   if (Math.abs(nowMs - Date.now()) > MAX_DIFFERENCE_MS) {
     const times = `${new Date(nowMs).toISOString()} at ${endpoint.origin}, and ${new Date().toISOString()} here`;
     throw new KvorumError('ERR_CONFIG', `an age needs right clocks, but it is ${times}: give a time or --revision`);

@@ -1,7 +1,7 @@
 /** Data of the cluster that arrives by itself, in one stream for the whole tab. */
 import { computed, signal } from '@preact/signals';
 
-import type { ServerSentEvent } from '../../src/client/transport/sse.ts';
+import type { ServerSentEvent } from '../../src/client/transport/event-stream.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { Connection } from '../net/connection.ts';
 import { mergeEvents } from '../state/activity.ts';

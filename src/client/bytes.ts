@@ -138,15 +138,11 @@ function latin1(bytes: Uint8Array): string {
   return text;
 }
 
-export function base64(bytes: Uint8Array): string {
-  return btoa(latin1(bytes));
-}
-
 export function base64url(bytes: Uint8Array): string {
-  return base64(bytes).replaceAll('+', '-').replaceAll('/', '_').replace(/=+$/u, '');
+  return bytes.toBase64({ alphabet: 'base64url', omitPadding: true });
 }
 
-/** Decodes base64 or base64url. Throws the error of `atob` for other text. */
+/** Decodes base64 or base64url. Throws a SyntaxError for other text. */
 export function bytesOfBase64(text: string): Uint8Array {
-  return bytesOfByteKey(atob(text.replaceAll('-', '+').replaceAll('_', '/')));
+  return Uint8Array.fromBase64(text, { alphabet: /[-_]/u.test(text) ? 'base64url' : 'base64' });
 }

@@ -16,7 +16,7 @@ import { DEFAULT_IDLE_MS, follow, Subscription } from './calls/subscription.ts';
 
 /**
  * @internal Option of the kit's watches: names with commas between them. Asks only for the keys
- * `PREFIX NAME/…`, and for progress soon after other changes. Nodes before 0.9.0 send all keys.
+ * `PREFIX NAME/…`, and for progress soon after other changes.
  */
 export const FOLDERS = Symbol('folders');
 

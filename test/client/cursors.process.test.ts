@@ -14,7 +14,7 @@ import { history, releasedVersion } from '../support/processes/released-version.
 import * as fc from '../support/property.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
-/** The last release whose nodes take the range from the cursor. */
+/** The last release whose nodes take the range from the cursor. Over HTTP, they are not refused. */
 const UNCHECKED_RELEASE = '857dea3';
 const SECRET = 'an example secret of 32 letters.';
 const PERMITTED = 'mine/';
@@ -177,7 +177,7 @@ describe.for([
       [PERMITTED]: (await access.createToken('shop')).token,
     };
     for (const [permitted, token] of Object.entries(tokens)) {
-      for (const endpoint of [node.url!, `kvorum://${node.address}`]) {
+      for (const endpoint of released === null ? [node.url!, `kvorum://${node.address}`] : [node.url!]) {
         const client = connect(endpoint, { token });
         cleanups.push(() => client.close());
         ways.push(...waysOfClient(`${endpoint} for "${permitted}"`, client, permitted));

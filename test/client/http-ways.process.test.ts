@@ -258,24 +258,6 @@ test('clients share a connection', async () => {
   expect(requests[1]!.socket).toBe(requests[0]!.socket);
 });
 
-test('a call beside an idle connection needs no timer, since a test may fake them', async () => {
-  const { url, requests } = await serve(http.createServer({ keepAliveTimeout: 600_000 }));
-  await put(url);
-  await nextTurn();
-  vi.useFakeTimers();
-  for (let call = 0; call < 3; call++) await put(url);
-  expect(requests).toHaveLength(4);
-});
-
-test('under fake timers, calls through a dispatcher of the program do not hang', async () => {
-  const { url, requests } = await serve(http.createServer({ keepAliveTimeout: 600_000 }));
-  const undo = setDispatcher((usual) => usual.compose((dispatch) => (a, b) => dispatch(a, b)));
-  onTestFinished(undo);
-  vi.useFakeTimers();
-  for (let call = 0; call < 3; call++) await put(url).then(() => vi.advanceTimersByTime(1));
-  expect(requests).toHaveLength(3);
-});
-
 test('an abort whose reason has no message leaves the reason as it is', async () => {
   const server = http.createServer();
   await once(server.listen(0, '127.0.0.1'), 'listening');

@@ -115,19 +115,6 @@ describe('a late call', () => {
     expect(nodes.map((each) => each.of('lockAcquire').length)).toEqual([1, 0, 0]);
   });
 
-  test('that has its lock aborts the other attempt neither at its deadline nor by its signal', async () => {
-    const { client, node, nodes, time } = await warm();
-    node.always('lockAcquire', never);
-    nodes[1]!.always('lockAcquire', gives({ name: 'a', token: 1, lease: '5', ttlMs: 15_000 }));
-    const controller = new AbortController();
-    await time.until(client.lock('a', { timeout: 500, signal: controller.signal }));
-    controller.abort();
-    await time.pass(3000);
-    expect(node.of('lockAcquire')[0]!.attempt.signal.aborted).toBe(false);
-    await time.pass(500);
-    expect(node.of('lockAcquire')[0]!.attempt.signal.aborted).toBe(true);
-  });
-
   test('is not repeated in a new session if its first attempt may have been applied', async () => {
     const { client, node, nodes, time } = await warm(2);
     node.always('put', never);

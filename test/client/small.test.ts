@@ -16,14 +16,17 @@ const nameOf = (file: string): string => relative(ROOT, file).replaceAll(sep, '/
  * the same compressed. A bundler that shortens the names halves that. Files behind `import()` count
  * too. Raise the limits only for a good reason.
  */
-const MAX_BYTES = 612_000;
-const MAX_COMPRESSED_BYTES = 168_300;
+const MAX_BYTES = 620_000;
+const MAX_COMPRESSED_BYTES = 171_000;
 
 /**
  * The only file that is loaded later: `kvorum://` endpoints need Node.js and libp2p. Any other
  * `import()` would fail in a running process whose files a deploy has removed.
  */
 const STREAMS = { importer: 'src/client/transport/stream-endpoints.ts', specifier: '../stream/open.ts' };
+
+/** The only package. The build bundles it, so that `kvorum-client` has no dependencies. */
+const BUNDLED = 'eventsource-parser';
 
 /** Files that a file loads when it runs: imports and re-exports of values. */
 function loadedBy(file: string): string[] {
@@ -49,6 +52,10 @@ function graph(): Map<string, string> {
     if (files.has(file)) return;
     files.set(file, stripTypeScriptTypes(readFileSync(file, 'utf8')));
     for (const specifier of loadedBy(file)) {
+      if (specifier === BUNDLED) {
+        visit(join(ROOT, 'node_modules', BUNDLED, 'dist/index.js'));
+        continue;
+      }
       expect(specifier, `${file} loads a package or a Node built-in`).toMatch(/^\.{1,2}\//u);
       visit(join(dirname(file), specifier));
     }
@@ -61,6 +68,9 @@ test('outside of src/client only the call table, limits and small helpers are lo
   const outside = [...graph().keys()].map((file) => nameOf(file)).filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
+    'node_modules/eventsource-parser/dist/errors.js',
+    'node_modules/eventsource-parser/dist/index.js',
+    'node_modules/eventsource-parser/dist/parse.js',
     'src/api/batch.ts',
     'src/api/call-table/routed-groups.ts',
     'src/api/call-timing.ts',
@@ -106,16 +116,15 @@ const OPTIONAL_GLOBALS: Readonly<Record<string, readonly string[]>> = {
   'src/base/environment.ts': ['process'],
   'src/client/from-environment.ts': ['process'],
   'src/client/transport/node-answer.ts': ['process'],
-  'src/client/transport/builtin.ts': ['process'],
+  'src/client/transport/builtin.ts': ['process', 'setImmediate'],
   'src/client/cells/open-cells.ts': ['process'],
   'src/client/services/tcp-probe.ts': ['process'],
-  'src/client/transactions/snapshot.ts': ['setImmediate'],
   // These use them only in functions that need the modules of Node.js too.
   'src/base/name-resolver.ts': ['process'],
-  'src/client/transport/batcher.ts': ['Buffer', 'setImmediate'],
+  'src/client/transport/batcher.ts': ['Buffer'],
   'src/client/transport/message-answer.ts': ['Buffer'],
   'src/client/transport/node-fetch.ts': ['Buffer'],
-  'src/client/transport/request-interceptors.ts': ['process', 'setImmediate'],
+  'src/client/transport/global-fetch.ts': ['process'],
 };
 
 test('no global of Node is needed', () => {

@@ -1,6 +1,6 @@
 /**
- * The table of surroundings: where the calls of a program go beside mocks, proxies, tracers and
- * limits. Each row is a process with the real packages, which `.ci/setup` installs.
+ * The table of surroundings: where the calls of a program go beside mocks, proxies and tracers.
+ * Each row is a process with the real packages, which `.ci/setup` installs.
  */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,6 @@ interface Row {
   /** Code before the first put, and between the puts. */
   readonly before?: string;
   readonly between?: string;
-  readonly shell?: string;
   readonly isSecure?: boolean;
   readonly host?: string;
   /** Schemes of the servers to which the endpoint redirects, one after the other. */
@@ -36,8 +35,7 @@ interface Row {
   readonly counts: Counts;
 }
 
-const nock = (name: string): string =>
-  `require('${name}')(url).persist().put(/kv/).reply(200, () => (count('mock'), answer), headers);`;
+const NOCK = `require('nock')(url).persist().put(/kv/).reply(200, () => (count('mock'), answer), headers);`;
 const traced = (name: string, Class: string): string =>
   `new (require('@opentelemetry/instrumentation-${name}').${Class})({ requestHook: () => count('spans') });
    require('http'), require('https');`;
@@ -49,7 +47,7 @@ const dispatcher = (agent: string): string =>
 const PROXY_AGENT = dispatcher('ProxyAgent({ uri: proxy, pipelining: 0 })');
 const MOCK_AGENT = `${dispatcher('MockAgent()')}
   agent.get(url).intercept({ method: 'PUT', path: /kv/ }).reply(200, () => (count('mock'), answer), { headers }).persist();`;
-const FAKE_TIMERS = `require('@sinonjs/fake-timers').install({ toNotFake: ['nextTick', 'queueMicrotask'] });`;
+const FAKE_TIMERS = `require('@sinonjs/fake-timers').install({ toNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });`;
 /** All names lead to this machine, until `code` is set. */
 const NAME_SERVER = `let code; const dns = require('dns');
   dns.promises.lookup = async (hostname) => {
@@ -57,36 +55,27 @@ const NAME_SERVER = `let code; const dns = require('dns');
     return [{ address: '127.0.0.1', family: 4 }];
   };
   dns.lookup = (name, _, done) => dns.promises.lookup(name).then((all) => done(null, all), done);`;
-const JITLESS = 'export NODE_OPTIONS=--jitless';
 
 const TABLE: Readonly<Record<string, Row>> = {
-  'nock 13': { before: nock('nock13'), counts: { mock: 2 } },
-  'nock 13 over HTTPS, after the first call': { between: nock('nock13'), isSecure: true, counts: { node: 1, mock: 1 } },
-  'nock 13 without a mock': { before: `require('nock13');`, counts: { node: 2 } },
-  'nock 14': { before: nock('nock'), counts: { mock: 2 } },
+  nock: { before: NOCK, counts: { mock: 2 } },
+  'nock over HTTPS, after the first call': { between: NOCK, isSecure: true, counts: { node: 1, mock: 1 } },
   msw: {
     before: `const put = require('msw').http.put(/kv/, () => (count('mock'), new Response(answer, { headers })));
       require('msw/node').setupServer(put).listen();`,
     counts: { mock: 2 },
   },
   'global-agent': { before: GLOBAL_AGENT, counts: { node: 2 } },
-  'global-agent, nock 13 and spans of HTTP': {
-    before: `${GLOBAL_AGENT} require('nock13'); ${HTTP_SPANS}`,
-    counts: { node: 2 },
-  },
   ProxyAgent: { before: PROXY_AGENT, counts: { proxy: 2 } },
-  'ProxyAgent and spans of HTTP': { before: PROXY_AGENT + HTTP_SPANS, counts: { proxy: 2 } },
   'MockAgent and fake timers over HTTPS': { before: MOCK_AGENT + FAKE_TIMERS, isSecure: true, counts: { mock: 2 } },
-  'an Agent that trusts other authorities, and spans of HTTP': {
-    before: dispatcher(`Agent({ connect: { ca: require('tls').rootCertificates[0] } })`) + HTTP_SPANS,
+  'an Agent that trusts other authorities': {
+    before: dispatcher(`Agent({ connect: { ca: require('tls').rootCertificates[0] } })`),
     isSecure: true,
     counts: { failed: 2 },
   },
-  'spans of HTTP': { before: HTTP_SPANS, counts: { node: 2, spans: 2 } },
   'spans of undici': { before: UNDICI_SPANS, counts: { node: 2, spans: 2 } },
   'spans of both': { before: HTTP_SPANS + UNDICI_SPANS, counts: { node: 2, spans: 2 } },
-  'fake timers': { between: FAKE_TIMERS, counts: { node: 2 } },
-  'fake timers over HTTPS': { between: FAKE_TIMERS, isSecure: true, counts: { node: 2 } },
+  'fake timers with a real setImmediate': { between: FAKE_TIMERS, counts: { node: 2 } },
+  'the same over HTTPS': { between: FAKE_TIMERS, isSecure: true, counts: { node: 2 } },
   'a name server that fails': {
     before: NAME_SERVER,
     between: `code = 'EAI_AGAIN';`,
@@ -99,9 +88,6 @@ const TABLE: Readonly<Record<string, Row>> = {
     host: 'kvorum.test',
     counts: { node: 1, failed: 1 },
   },
-  '--jitless': { shell: JITLESS, counts: { node: 2 } },
-  '--jitless and MockAgent': { shell: JITLESS, before: MOCK_AGENT, counts: { mock: 2 } },
-  'ulimit -v': { shell: 'ulimit -v 4000000', counts: { node: 2 } },
   'redirects within TLS': { isSecure: true, redirects: ['https', 'https'], counts: { node: 2 } },
   'a redirect out of TLS': { isSecure: true, redirects: ['http'], counts: { failed: 2 } },
   'a second redirect out of TLS': { isSecure: true, redirects: ['https', 'http'], counts: { failed: 2 } },
@@ -123,7 +109,7 @@ describe('two puts of a program with', needs('linux', program('openssl'), INSTAL
     authority = new Authority(directory);
     const { certFile, keyFile } = authority.issue('n1');
     certificate = { cert: readFileSync(certFile), key: readFileSync(keyFile) };
-    // Node.js needs WebAssembly to strip types.
+    // A bundle starts faster than the sources.
     const input = join(import.meta.dirname, '../../src/client/index.ts');
     const output = { dir: directory, entryFileNames: 'client.mjs', chunkFileNames: '[name].mjs' };
     await build({ input, platform: 'node', external: [/stream\/open/u], output });
@@ -131,7 +117,7 @@ describe('two puts of a program with', needs('linux', program('openssl'), INSTAL
   afterAll(() => rmSync(directory, { recursive: true }));
 
   test.each(Object.entries(TABLE))('%s', async (_, row) => {
-    const { before = '', between = '', shell = 'true', isSecure = false, host, redirects = [] } = row;
+    const { before = '', between = '', isSecure = false, host, redirects = [] } = row;
     const counts: Counts = {};
     const answering =
       (party: 'node' | 'proxy'): http.RequestListener =>
@@ -172,9 +158,9 @@ describe('two puts of a program with', needs('linux', program('openssl'), INSTAL
       await write();
       console.log(JSON.stringify(counts));
       process.exit();`;
-    const words = ['-c', `${shell}; exec "$@"`, 'sh', process.execPath, '--input-type=module', '--eval', code];
+    const words = ['--input-type=module', '--eval', code];
     const env = { NODE_EXTRA_CA_CERTS: authority.certFile };
-    const { stdout } = await promisify(execFile)('/bin/sh', words, { env, timeout: 25_000 });
+    const { stdout } = await promisify(execFile)(process.execPath, words, { env, timeout: 25_000 });
     expect({ ...counts, ...(JSON.parse(stdout) as Counts) }).toEqual(row.counts);
   });
 });

@@ -6,7 +6,6 @@ import { durationMs } from '../../src/base/duration-option.ts';
 import { textOf } from '../../src/base/utf8.ts';
 import type { PutRequest, RawEntry, TxnRequest } from '../../src/client/transport/api.ts';
 import {
-  base64,
   base64url,
   byteKeyOf,
   byteKeyOfText,
@@ -377,7 +376,7 @@ describe('bytes', () => {
     await fc.assert(
       fc.property(fc.uint8Array(), (key) => {
         expect(bytesOfByteKey(byteKeyOf(key))).toEqual(key);
-        expect(bytesOfBase64(base64(key))).toEqual(key);
+        expect(bytesOfBase64(key.toBase64())).toEqual(key);
         expect(bytesOfBase64(base64url(key))).toEqual(key);
       }),
     );
@@ -388,7 +387,7 @@ describe('bytes', () => {
     );
     expect(textOfByteKey('\xff')).toBeNull();
     const large = new Uint8Array(300_000).fill(200);
-    expect(bytesOfBase64(base64(large))).toEqual(large);
+    expect(bytesOfBase64(large.toBase64())).toEqual(large);
   });
 
   test('bytes have a text if and only if they are UTF-8, also with U+FFFD or a byte order mark', async () => {

@@ -442,7 +442,7 @@ describe('kvorum doctor', () => {
     const spy = vi
       .spyOn(https, 'request')
       .mockImplementation(((options: https.RequestOptions) =>
-        http.request({ ...options, protocol: 'http:' })) as typeof https.request);
+        http.request({ ...options, protocol: 'http:', agent: false })) as typeof https.request);
     onTestFinished(() => spy.mockRestore());
     const run = async (token: Readonly<Record<string, string>>, ...endpoints: readonly string[]) => {
       second.seen.length = 0;

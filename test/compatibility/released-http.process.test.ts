@@ -1,6 +1,8 @@
 /** Tests the HTTP client with a node of a release, and the client of a release with this node. */
+import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
 
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -11,16 +13,15 @@ import { freePorts } from '../support/processes/ports.ts';
 import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
-/** Its nodes know neither `nameEncoding` nor lent leases, so the client takes its fallbacks. */
-const WITH_FALLBACKS = '4ff985d';
-/** A node without `nameEncoding` must refuse each with `~1`, and not take it for another name. */
+/** 0.9.0, the newest release that is not supported. */
+const UNSUPPORTED = '5805204';
 const NAMES = ['orders/42', 'a~1/b', '/'.repeat(300)];
 
-test.for([LAST_RELEASE.commit, WITH_FALLBACKS])(
-  'names, errors and streams work with %s',
-  { ...needs(history(WITH_FALLBACKS)), timeout: 120_000 },
-  async (commit) => {
-    const release = releasedVersion(commit);
+test(
+  'names, errors and streams work with the last release',
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 120_000 },
+  async () => {
+    const release = releasedVersion(LAST_RELEASE.commit);
     onTestFinished(() => release.remove());
     const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
     const old = (await load('src/index.ts')) as typeof current;
@@ -40,7 +41,7 @@ test.for([LAST_RELEASE.commit, WITH_FALLBACKS])(
         onTestFinished(() => client.close());
         return client;
       };
-      // Either client repeats the put of the other, whether or not the node lends a lease.
+      // Either client repeats the put of the other.
       await fresh().put('plain', 'x', { ttl: '1h' });
       const keyed = { ttl: '1h', once: { key: 'k' } };
       expect(await fresh().put('keyed', 'x', keyed)).toEqual(await direct.put('keyed', 'x', keyed));
@@ -56,5 +57,29 @@ test.for([LAST_RELEASE.commit, WITH_FALLBACKS])(
       }
       expect(await fresh().get('missing')).toBeNull();
     }
+  },
+);
+
+test(
+  'client and command refuse a node that reports 0.9.0, and a client of 0.9.0 works at this node',
+  { ...needs(history(UNSUPPORTED)), timeout: 120_000 },
+  async () => {
+    const release = releasedVersion(UNSUPPORTED);
+    onTestFinished(() => release.remove());
+    const load = (path: string): Promise<unknown> => import(pathToFileURL(join(release.root, path)).href);
+    const old = (await load('src/index.ts')) as typeof current;
+    await using oldNode = await old.startNode({ dataDir: testDirectory(), http: { port: 0 } });
+    await using client = currentClient.connect(oldNode.url!);
+    const advice = /runs Kvorum 0\.9\.0, .* upgrade the cluster to 0\.10\.0 first/u;
+    await expect(client.cluster()).rejects.toThrow(advice);
+    const status = [join(import.meta.dirname, '../../cmd/kvorum.ts'), 'status', '--endpoints', oldNode.url!];
+    await expect(promisify(execFile)(process.execPath, status)).rejects.toThrow(advice);
+
+    await using node = await current.startNode({ dataDir: testDirectory(), http: { port: 0 } });
+    await using oldClient = ((await load('src/client/index.ts')) as typeof currentClient).connect(node.url!);
+    await oldClient.withLock('a/b', () => oldClient.put('a', 'b', { ttl: '1h' }));
+    expect((await oldClient.watch({ key: 'a', initial: true }).next()).value).toMatchObject({
+      entries: [{ value: 'b' }],
+    });
   },
 );

@@ -47,8 +47,6 @@ class PendingAttempt implements Attempt {
   readonly timeoutMs: number;
   readonly once: Once | null;
   readonly internal: boolean;
-  /** Null for a wait that is no request. */
-  readonly race: { readonly isOver: boolean } | null;
   inflow: Inflow | undefined;
   prefersBatch = false;
   onResend: (() => void) | undefined;
@@ -62,8 +60,7 @@ class PendingAttempt implements Attempt {
   #controller: AbortController | null = null;
   #reason: Error | null = null;
 
-  constructor(timeoutMs: number, once: Once | null, internal: boolean, race: PendingAttempt['race'] = null) {
-    this.race = race;
+  constructor(timeoutMs: number, once: Once | null, internal: boolean) {
     this.timeoutMs = timeoutMs;
     this.once = once;
     this.internal = internal;
@@ -199,12 +196,7 @@ export class Caller {
       call.leaveSeat = null;
       const limitMs = call.attemptLimit();
       const budgetMs = limitMs(this.#hedging.isSlow(to));
-      const attempt = new PendingAttempt(
-        call.attemptMs,
-        call.key ?? slot?.once() ?? null,
-        options.internal === true,
-        race,
-      );
+      const attempt = new PendingAttempt(call.attemptMs, call.key ?? slot?.once() ?? null, options.internal === true);
       attempt.deadline = call.deadline;
       attempt.prefersBatch = options.prefersBatch === true;
       attempt.onResend = () => (call.isUncertain = true);
@@ -453,10 +445,7 @@ export class Caller {
         reject(error);
         attempt.abort(error);
       };
-      const onAbort = (): void => {
-        // If an acquisition is aborted, a node of 0.3.0 releases the lock that the winner returned.
-        if (attempt.race?.isOver !== true) attempt.fail(reasonOf(signal!));
-      };
+      const onAbort = (): void => attempt.fail(reasonOf(signal!));
       const failUnlessArriving = (): void => {
         const now = this.environment.now();
         const leftMs = Math.min(attempt.deadline, (attempt.inflow?.arrivedAt ?? -Infinity) + GRACE_MS) - now;
@@ -464,11 +453,7 @@ export class Caller {
         else attempt.fail(onTimeout!());
       };
       const onTime = (): void => {
-        // For the same reason, the deadline of a call that has its answer aborts nothing.
-        const leftMs =
-          attempt.race?.isOver === true
-            ? this.options.attemptTimeoutMs + GRACE_MS - budgetMs
-            : (attempt.extraMs?.() ?? 0);
+        const leftMs = attempt.extraMs?.() ?? 0;
         if (leftMs > 0) cancel = this.environment.after(leftMs, failUnlessArriving);
         else failUnlessArriving();
       };

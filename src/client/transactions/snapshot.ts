@@ -12,11 +12,8 @@ import { KvorumError } from '../../errors.ts';
 import { bytesOfByteKey, keyAfter, tidyKey } from '../bytes.ts';
 import type { Calls, Send } from '../calls/caller.ts';
 import type { Consistency, RawEntry, TxnAnswer } from '../transport/api.ts';
-import { builtin } from '../transport/builtin.ts';
-import { hasFakeTimers } from '../transport/request-interceptors.ts';
+import { realImmediate } from '../transport/builtin.ts';
 import { spanOf, type ListedRange } from './listed-range.ts';
-
-const timers = builtin('node:timers');
 
 /** A list that has values of this size reads no further. */
 const MAX_LIST_BYTES = 8 * 2 ** 20;
@@ -191,8 +188,8 @@ export class Snapshot {
   }
 }
 
-/** In a browser, on simulated time and under fake timers, it waits only for a microtask. */
+/** In a browser and on simulated time, it waits only for a microtask. */
 function endOfTurn(environment: ClientEnvironment): Promise<void> {
-  if (timers === undefined || environment.realTimeout === undefined || hasFakeTimers()) return Promise.resolve();
-  return new Promise((resolve) => void timers.setImmediate(resolve));
+  if (realImmediate === undefined || environment.realTimeout === undefined) return Promise.resolve();
+  return new Promise((resolve) => void realImmediate!(resolve));
 }

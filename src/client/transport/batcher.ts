@@ -20,15 +20,14 @@ import {
 } from '../../api/batch.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import type { Attempt } from './api.ts';
-import { builtin } from './builtin.ts';
+import { builtin, realImmediate } from './builtin.ts';
 import { discard, type HttpAnswer, type SendRequest } from './http-link.ts';
 import { isOfNode, type AnswerHead } from './node-answer.ts';
-import { hasFakeTimers } from './request-interceptors.ts';
 import { parseJson } from './wire-json.ts';
 
 /** Time without batches after a batch has failed. It doubles until a batch succeeds. */
 const FIRST_PAUSE_MS = 1000;
-/** Longest pause, and the pause after a proxy or an old node has refused the route. */
+/** Longest pause, and the pause after a proxy has refused the route. */
 const MAX_PAUSE_MS = 600_000;
 /** Time for which the calls of a contended lock or a large value go alone at once. */
 const ALONE_MS = 10_000;
@@ -36,7 +35,6 @@ const MAX_ALONE_TARGETS = 1024;
 
 const EMPTY_BATCH = '{"calls":[]}';
 
-const timers = builtin('node:timers');
 const buffers = builtin('node:buffer');
 
 type HeaderFields = Readonly<Record<string, string>>;
@@ -74,7 +72,7 @@ export class Batcher {
   send(path: string, init: RequestInit, attempt: Attempt): Promise<HttpAnswer> {
     const headers = init.headers as HeaderFields;
     const now = this.#environment.now();
-    const isOn = this.#isOffered && now >= this.#pausedUntil && timers !== undefined && !hasFakeTimers();
+    const isOn = this.#isOffered && now >= this.#pausedUntil && realImmediate !== undefined;
     const operation = isOn ? batchedOperation(init.method!, path) : null;
     if (operation === null || !isRepeatable(operation, headers)) return this.#sendAlone(path, init);
     const target = init.method! + path.slice(0, path.indexOf('?'));
@@ -84,7 +82,7 @@ export class Batcher {
       const lane = laneOf(call);
       if (this.#lanes.get(lane)?.push(call) !== undefined) return;
       this.#lanes.set(lane, [call]);
-      timers!.setImmediate(() => this.#flush(lane));
+      realImmediate!(() => this.#flush(lane));
     });
   }
 

@@ -2,7 +2,6 @@
 import type * as AsyncHooks from 'node:async_hooks';
 import type * as Buffers from 'node:buffer';
 import type * as Crypto from 'node:crypto';
-import type * as Channels from 'node:diagnostics_channel';
 import type * as Dns from 'node:dns';
 import type * as Fs from 'node:fs';
 import type * as Http from 'node:http';
@@ -14,7 +13,6 @@ interface Builtins {
   readonly 'node:async_hooks': typeof AsyncHooks;
   readonly 'node:buffer': typeof Buffers;
   readonly 'node:crypto': typeof Crypto;
-  readonly 'node:diagnostics_channel': typeof Channels;
   readonly 'node:dns': typeof Dns;
   readonly 'node:fs': typeof Fs;
   readonly 'node:http': typeof Http;
@@ -29,3 +27,6 @@ export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefi
   const { process } = globalThis as { readonly process?: { getBuiltinModule?(name: N): Builtins[N] } };
   return process?.getBuiltinModule?.(name);
 }
+
+/** `setImmediate`, taken before a test can fake it. Undefined in a browser. */
+export const realImmediate = builtin('node:timers')?.setImmediate;

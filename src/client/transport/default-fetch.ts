@@ -4,7 +4,6 @@ import { builtin } from './builtin.ts';
 import { globalFetch } from './global-fetch.ts';
 import type { SendRequest } from './http-link.ts';
 import { nodeFetch, type Authorities } from './node-fetch.ts';
-import { needsNodeHttp } from './request-interceptors.ts';
 
 /** Limits the age of the last known addresses of an endpoint that answers. */
 const REFRESH_MS = 60_000;
@@ -12,15 +11,9 @@ const REFRESH_MS = 60_000;
 /** `isName`: the host of the endpoint is a DNS name of another machine. */
 export function defaultFetch(endpoint: string, ca: Authorities, isName: boolean): SendRequest {
   if (ca !== undefined) return nodeFetch(endpoint, { ca }).fetch;
-  const lazily = (isShared: boolean): SendRequest => {
-    let opened: SendRequest | undefined;
-    return (url, init) => (opened ??= nodeFetch(endpoint, { isShared }).fetch)(url, init);
-  };
-  const usual =
-    isName && builtin('node:dns') !== undefined ? nameFetch(new URL(endpoint).hostname, lazily(false)) : globalFetch;
-  const standIn = lazily(true);
-  const isSecure = endpoint.startsWith('https:');
-  return (url, init) => (init.redirect !== 'follow' && needsNodeHttp(isSecure) ? standIn : usual)(url, init);
+  if (!isName || builtin('node:dns') === undefined) return globalFetch;
+  let direct: SendRequest | undefined;
+  return nameFetch(new URL(endpoint).hostname, (url, init) => (direct ??= nodeFetch(endpoint, {}).fetch)(url, init));
 }
 
 /**

@@ -1,10 +1,22 @@
 /** Reads a body of server-sent events on demand, so that the network holds back unread events. */
+import { createParser, type EventSourceParser } from 'eventsource-parser';
+
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Stream } from './api.ts';
 import { networkError, problemOfText } from './problem.ts';
-import { SseParser, type ServerSentEvent } from './sse.ts';
 import { malformed } from './wire-json.ts';
+
+/** Limits the memory for an event, in characters, if a stream never ends its line or event. */
+const MAX_EVENT_LENGTH = 256 * 1024 * 1024;
+
+export interface ServerSentEvent {
+  /** `message` if the event has no name. */
+  readonly event: string;
+  readonly data: string;
+  /** Id of this event, or of the last earlier event with one; '' before any. */
+  readonly id: string;
+}
 
 /** The used part of a `ReadableStream`. */
 export interface AnswerBody {
@@ -33,15 +45,28 @@ export interface EventStreamOptions<T> {
 export class EventStream<T> implements Stream<T> {
   readonly #options: EventStreamOptions<T>;
   readonly #reader: ReturnType<AnswerBody['getReader']>;
-  readonly #parser = new SseParser();
+  readonly #decoder = new TextDecoder();
+  readonly #parser: EventSourceParser;
   /** Events of the last chunk, read up to `#next`. */
-  #events: readonly ServerSentEvent[] = [];
+  #events: ServerSentEvent[] = [];
   #next = 0;
   #closed = false;
 
   constructor(body: AnswerBody, options: EventStreamOptions<T>) {
     this.#options = options;
     this.#reader = body.getReader();
+    let id = '';
+    this.#parser = createParser({
+      maxBufferSize: MAX_EVENT_LENGTH,
+      onId: (newId) => void (id = newId),
+      onEvent: ({ event = 'message', data }) => void this.#events.push({ event, data, id }),
+      onError: ({ type }) => {
+        // The standard ignores the other errors, such as an unknown field.
+        if (type !== 'max-buffer-size-exceeded') return;
+        const message = `an event of a stream is longer than ${MAX_EVENT_LENGTH} characters`;
+        throw new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_EVENT_LENGTH } });
+      },
+    });
   }
 
   async next(): Promise<T | null> {
@@ -58,8 +83,9 @@ export class EventStream<T> implements Stream<T> {
         this.close();
         return null;
       }
-      this.#events = this.#parser.push(chunk);
+      this.#events = [];
       this.#next = 0;
+      this.#parser.feed(this.#decoder.decode(chunk, { stream: true }));
     }
   }
 

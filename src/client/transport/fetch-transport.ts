@@ -25,6 +25,7 @@ import type {
 } from './api.ts';
 import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { checkCursor, commonRange } from './list-range.ts';
+import { checkRelease } from './node-answer.ts';
 import { HttpLink, type HttpLinkOptions, type HttpRequest } from './http-link.ts';
 import { StoreAndClusterRequests } from './store-and-cluster-requests.ts';
 import { KvorumError } from '../../errors.ts';
@@ -134,7 +135,9 @@ export class FetchTransport implements ClientTransport {
     const answer = await this.#link.get('/v1/cluster', attempt);
     array(answer, 'members');
     string(answer, 'clusterId');
-    return answer as unknown as ClusterInfo;
+    const cluster = answer as unknown as ClusterInfo;
+    checkRelease(cluster, this.endpoint);
+    return cluster;
   }
 
   /** `fetch` owns the connections. */

@@ -39,10 +39,7 @@ async function follow(redirect: HttpAnswer, sent: SentRequest): Promise<HttpAnsw
   if (redirect.status !== 0 && (target.href === url.href || !isSameCall(target))) return null;
   discard(redirect);
   if (redirect.status === 0 && !(await leadsToNode(sent))) return null;
-  const init: RequestInit = { ...sent.init, redirect: 'follow' };
-  // The `fetch` of Node.js 22 cannot send bytes a second time.
-  if (init.body instanceof Uint8Array) init.body = new Blob([new Uint8Array(init.body)]);
-  const answer = await sent.fetch(sent.base + sent.path, init);
+  const answer = await sent.fetch(sent.base + sent.path, { ...sent.init, redirect: 'follow' });
   const end = answer.url ? new URL(answer.url) : target;
   const hasLeft = target.origin !== url.origin || end.origin !== url.origin;
   const lacksToken = hasLeft && headerOf(sent, 'authorization') !== undefined && [401, 403].includes(answer.status);

@@ -10,7 +10,6 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
-import { hasFakeTimers, isPlainAgent, keyOfDispatcher } from './request-interceptors.ts';
 
 type Dispatch = (request: { readonly origin: string | URL; readonly allowH2?: boolean }, handler: unknown) => boolean;
 
@@ -21,6 +20,11 @@ interface Dispatcher {
     done: (error: Error | null, answer: { statusCode: number; headers: IncomingHttpHeaders; body: Readable }) => void,
   ): void;
 }
+
+/** Key under which all copies of undici 8, the version in Node.js 26, share their dispatcher. */
+const DISPATCHER = Symbol.for('undici.globalDispatcher.2');
+
+let last: { readonly fetch: unknown; readonly isOfNodeJs: boolean } | undefined;
 
 /** The choice is made for each request, because a program may change both at any time. */
 export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer> {
@@ -38,12 +42,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     const abort = (): void => reject(signal!.reason as Error);
     signal?.addEventListener('abort', abort);
     const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
-    // undici waits for `setImmediate` before it uses a connection again, so a call would hang under
-    // the fake timers of a test. Such a call leaves no connection behind.
-    const reset = hasFakeTimers();
-    const agent = reset ? withoutConnections(dispatcher, url) : dispatcher;
     // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
-    agent.request!({ ...request, maxRedirections: 0, allowH2: false, ...(reset && { reset }) }, (error, answer) => {
+    dispatcher.request!({ ...request, maxRedirections: 0, allowH2: false }, (error, answer) => {
       signal?.removeEventListener('abort', abort);
       if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
       else reject(error);
@@ -51,16 +51,17 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
   });
 }
 
+/** Returns undefined unless the global `fetch` is that of Node.js, with a known undici. */
 export function globalDispatcher(): Dispatcher | undefined {
-  const key = keyOfDispatcher();
+  if (last?.fetch !== fetch) {
+    // The `fetch` of Node.js is a few lines that load undici. A wrapper or `Proxy` has other text.
+    const loadsUndici = Function.prototype.toString.call(fetch).includes('internal/deps/undici/undici');
+    last = { fetch, isOfNodeJs: loadsUndici && process.versions['undici']?.startsWith('8.') === true };
+  }
+  if (!last.isOfNodeJs) return undefined;
   // Node.js loads undici, and creates the dispatcher, at the first use of one of its classes.
-  if (key && !(key in globalThis)) void new Headers();
-  return key && (Reflect.get(globalThis, key) as Dispatcher | undefined);
-}
-
-/** Returns a new agent, unless the usual one is a proxy or mock, or may have certificates. */
-function withoutConnections(usual: Dispatcher, url: string): Dispatcher {
-  return isPlainAgent(usual) && url.startsWith('http:') ? new (usual.constructor as new () => Dispatcher)() : usual;
+  if (!(DISPATCHER in globalThis)) void new Headers();
+  return Reflect.get(globalThis, DISPATCHER) as Dispatcher | undefined;
 }
 
 /** Stops a chain of redirects before its first request without TLS. */

@@ -3,10 +3,9 @@ import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
-import { EventStream, type AnswerBody } from './event-stream.ts';
+import { EventStream, type AnswerBody, type ServerSentEvent } from './event-stream.ts';
 import { isOfNode, outageOf, retryAfterOf, type AnswerHead } from './node-answer.ts';
 import { networkError, problemOfText } from './problem.ts';
-import type { ServerSentEvent } from './sse.ts';
 import { doubts, malformed, object, parseJson, type Json } from './wire-json.ts';
 
 /** The used part of the global `fetch`. */
@@ -58,9 +57,6 @@ export interface HttpRequest {
 /** A body of up to this size arrives at once: it fits the first window of TCP. */
 const SMALL_BODY_BYTES = 14_000;
 
-/** Time for which a node that does not know `nameEncoding` gets names without it. */
-const OLD_NODE_MS = 60_000;
-
 export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   /** Without a trailing slash. */
   readonly base: string;
@@ -70,7 +66,6 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   readonly #token: HttpLinkOptions['token'];
   readonly #judge: HttpLinkOptions<A>['judge'];
   readonly #batch: HttpLinkOptions<A>['batch'];
-  #oldUntil = -Infinity;
 
   constructor(base: string, { fetch, token, environment, judge, batch }: HttpLinkOptions<A>) {
     this.base = base;
@@ -89,21 +84,16 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
    * Returns a successful answer of a node, with its body unread.
    *
    * Many proxies decode `%2F`, and then merge slashes and resolve `..`: the lock `a//b` would
-   * become the lock `a/b`. So a slash in a name travels as `~1`. A node of 0.4.0 or earlier refuses
-   * the option for that, and gets the request again with `%2F`.
+   * become the lock `a/b`. So a slash in a name travels as `~1`.
    */
   async send(request: HttpRequest, attempt: Attempt, signal: AbortSignal = attempt.signal): Promise<A> {
     const [route, query] = request.path.split('?') as [string, string?];
-    const hasTilde = route.includes('%2F') && this.environment.now() >= this.#oldUntil;
-    const path = hasTilde
+    const path = route.includes('%2F')
       ? `${route.replaceAll('~', '~0').replaceAll('%2F', '~1')}?nameEncoding=tilde${query ? `&${query}` : ''}`
       : request.path;
     const answer = await this.exchange({ ...request, path }, attempt, signal);
     if (answer.status < 300) return answer;
-    const error = problemOfText(await answer.text().catch(() => ''), retryAfterOf(answer));
-    if (!hasTilde || error?.details['option'] !== 'nameEncoding') throw error ?? outageOf(answer, this.base);
-    this.#oldUntil = this.environment.now() + OLD_NODE_MS;
-    return this.send(request, attempt, signal);
+    throw problemOfText(await answer.text().catch(() => ''), retryAfterOf(answer)) ?? outageOf(answer, this.base);
   }
 
   /** Returns the answer of a node, with any status. */

@@ -7,10 +7,8 @@ import { globalDispatcher } from './global-fetch.ts';
 
 export function http1Fetch(url: string | URL, init: RequestInit, limits?: object): Promise<Response> {
   const usual = globalDispatcher();
-  // Before version 8, undici does not choose HTTP/2, and `compose` may change response headers.
-  const isOld = Number.parseInt(process.versions['undici'] ?? '', 10) < 8;
   // A `MockAgent` opens a second pool for `allowH2: false`, which `cleanMocks()` does not reach.
-  if (isOld || usual?.compose === undefined || 'isMockActive' in usual) return fetch(url, init);
+  if (usual?.compose === undefined || 'isMockActive' in usual) return fetch(url, init);
   const dispatcher = usual.compose(
     (dispatch) => (request, handler) => dispatch({ ...request, ...limits, allowH2: false }, handler),
   );

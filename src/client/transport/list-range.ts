@@ -1,4 +1,8 @@
-/** Keeps a list in the range that its call names, also at nodes that do not check its cursor. */
+/**
+ * Keeps a list over HTTP in the range that its call names. Supported nodes check the cursor too.
+ * But a list does not tell the version of its node, and without any check an edited cursor would
+ * show the keys of other customers.
+ */
 import { checkCursorRange, invalidCursor, readCursor, type NamedBounds } from '../../base/list-cursor.ts';
 import { prefixEnd } from '../../base/prefix-end.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfByteKey } from '../bytes.ts';
@@ -10,7 +14,7 @@ export function checkCursor(request: ListRequest): void {
   if (typeof cursor !== 'string') return;
   const named = namedBounds(request);
   if (named.prefix === '' && named.start === '' && named.end === '') return;
-  // An old node decodes the low byte of such a character, and so may read another cursor.
+  // A lenient decoder takes the low byte of such a character, and so may read another cursor.
   if (/[\u0100-\u{10ffff}]/u.test(cursor)) throw invalidCursor();
   const read = readCursor(cursor);
   // Any other text is for the node to judge, which may be newer, or a mock.

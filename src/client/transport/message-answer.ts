@@ -13,8 +13,9 @@ export class MessageAnswer implements HttpAnswer, AnswerBody {
   readonly status: number;
   readonly headers: HttpAnswer['headers'];
   readonly body: AnswerBody = this;
+  /** The body, uncompressed. */
+  readonly bytes: Readable;
   readonly #incoming: Readable;
-  readonly #bytes: Readable;
 
   constructor(status: number, headers: IncomingHttpHeaders, incoming: Readable) {
     this.status = status;
@@ -22,11 +23,11 @@ export class MessageAnswer implements HttpAnswer, AnswerBody {
     // A reader gets the error from the stream, even if it begins later.
     this.#incoming = incoming.on('error', () => undefined);
     // Nodes do not compress, but a proxy may.
-    this.#bytes = headers['content-encoding'] === 'gzip' ? unzipped(incoming) : incoming;
+    this.bytes = headers['content-encoding'] === 'gzip' ? unzipped(incoming) : incoming;
   }
 
   text(): Promise<string> {
-    const bytes = this.#bytes;
+    const { bytes } = this;
     return new Promise<Buffer[]>((resolve, reject) => {
       const parts: Buffer[] = [];
       const onClose = (): void => {
@@ -39,13 +40,13 @@ export class MessageAnswer implements HttpAnswer, AnswerBody {
   }
 
   getReader(): ReturnType<AnswerBody['getReader']> {
-    const chunks = this.#bytes[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
+    const chunks = this.bytes[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
     return { read: () => chunks.next(), cancel: () => this.cancel() };
   }
 
   cancel(): Promise<void> {
     this.#incoming.destroy();
-    this.#bytes.destroy();
+    this.bytes.destroy();
     return Promise.resolve();
   }
 }

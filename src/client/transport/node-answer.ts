@@ -42,6 +42,26 @@ export function outageOf(head: AnswerHead, endpoint: string, cause?: unknown): K
   });
 }
 
+/** Part of the answer of `GET /v1/cluster`. `name` is the responding node. */
+interface ReportedVersions {
+  readonly name: string;
+  readonly members: readonly { readonly name: string; readonly version?: string | null }[];
+}
+
+/**
+ * Throws ERR_WRONG_PROTOCOL if the responding node is older than the oldest supported release. No
+ * other answer names a version, and a mock need not name one.
+ */
+export function checkRelease({ name, members }: ReportedVersions, endpoint: string): void {
+  const version = members.find((member) => member.name === name)?.version ?? '';
+  if (!/^0\.\d\./u.test(version)) return;
+  throw new KvorumError(
+    'ERR_WRONG_PROTOCOL',
+    `${endpoint} runs Kvorum ${version}, but this version works only with 0.10.0 or newer: upgrade the ` +
+      'cluster to 0.10.0 first, or stop all its nodes and start the new version on their data',
+  );
+}
+
 /** Seconds or a date (RFC 9110 §10.2.3), in milliseconds; at most 0 for none. */
 export function retryAfterOf({ headers }: AnswerHead): number {
   const header = headers.get('retry-after') ?? '0';

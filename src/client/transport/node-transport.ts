@@ -17,7 +17,7 @@ import type { Members } from '../../api/members.ts';
 import { needingLeader } from '../../api/needs-leader.ts';
 import { withOwnBytes } from '../../api/own-bytes.ts';
 import type { Shards } from '../../api/shards.ts';
-import { invalid, KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type {
   Attempt,
   ClientTransport,
@@ -42,7 +42,6 @@ import type {
   UpgradeAnswer,
   WatchRequest,
 } from './api.ts';
-import { checkCursor } from './list-range.ts';
 import { checkType } from '../calls/run-options.ts';
 import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey } from '../bytes.ts';
 import type {
@@ -65,8 +64,7 @@ export interface NodeCalls
     Pick<KvorumNode, 'put' | 'get' | 'delete' | 'deleteRange' | 'list' | 'txn' | 'compact' | 'watch'>,
     Pick<KvorumNode, 'leases' | 'locks' | 'elections' | 'barriers' | 'counters'> {
   readonly members: Pick<Members, 'list' | 'watch' | 'upgrade'>;
-  /** Absent in nodes of earlier versions. */
-  readonly shards?: Shards | undefined;
+  readonly shards: Shards;
   readonly inspect?: Pick<KvorumNode['inspect'], 'versions'> | undefined;
 }
 
@@ -149,10 +147,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     // With the signal, a node does not send a large page that nobody waits for.
     const { timeoutMs, signal } = attempt;
     const given = Object.fromEntries(Object.entries(request).filter(([, value]) => isGiven(value)));
-    return this.on(attempt, async (node) => {
-      checkCursor(request);
-      return await node.list({ ...given, timeoutMs, signal });
-    });
+    return this.on(attempt, (node) => node.list({ ...given, timeoutMs, signal }));
   }
 
   txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
@@ -228,23 +223,23 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
   }
 
   shardsCreate({ space, ...options }: ShardsCreateRequest, attempt: Attempt): Promise<{ readonly created: boolean }> {
-    return this.#onShards(attempt, (shards) => shards.create(space, { ...mutation(attempt), ...options }));
+    return this.on(attempt, ({ shards }) => shards.create(space, { ...mutation(attempt), ...options }));
   }
 
   async shardsConfigure({ space, ...settings }: ShardsConfigureRequest, attempt: Attempt): Promise<void> {
-    await this.#onShards(attempt, (shards) => shards.configure(space, settings, mutation(attempt)));
+    await this.on(attempt, ({ shards }) => shards.configure(space, settings, mutation(attempt)));
   }
 
   shardsDelete(space: string, attempt: Attempt): Promise<{ readonly deleted: boolean }> {
-    return this.#onShards(attempt, (shards) => shards.delete(space, mutation(attempt)));
+    return this.on(attempt, ({ shards }) => shards.delete(space, mutation(attempt)));
   }
 
   shardsList(attempt: Attempt): Promise<readonly ShardSpaceInfo[]> {
-    return this.#onShards(attempt, (shards) => shards.list(call(attempt)));
+    return this.on(attempt, ({ shards }) => shards.list(call(attempt)));
   }
 
   shardsGet(space: string, attempt: Attempt): Promise<ShardMap> {
-    return this.#onShards(attempt, (shards) => shards.get(space, call(attempt)));
+    return this.on(attempt, ({ shards }) => shards.get(space, call(attempt)));
   }
 
   shardsWatch(
@@ -252,32 +247,25 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     attempt: Attempt,
   ): Promise<Stream<ShardUpdate>> {
     const options = needingLeader(call(attempt));
-    return this.#onShards(attempt, (shards) => Promise.resolve(streamOf(shards.watch(space, options))));
+    return this.on(attempt, ({ shards }) => Promise.resolve(streamOf(shards.watch(space, options))));
   }
 
   shardsJoin({ space, ...options }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {
-    return this.#onShards(attempt, (shards) => shards.join(space, { ...mutation(attempt), ...options }));
+    return this.on(attempt, ({ shards }) => shards.join(space, { ...mutation(attempt), ...options }));
   }
 
   shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
     const { space, name: _, ...sync } = request;
-    return this.#onShards(attempt, (shards) => shards.sync(space, sync, call(attempt)));
+    return this.on(attempt, ({ shards }) => shards.sync(space, sync, call(attempt)));
   }
 
   shardsLeave({ space, lease, abandon }: ShardsLeaveRequest, attempt: Attempt): Promise<{ readonly left: boolean }> {
     const options = { ...mutation(attempt), ...(abandon && { abandon }) };
-    return this.#onShards(attempt, (shards) => shards.leave(space, lease, options));
+    return this.on(attempt, ({ shards }) => shards.leave(space, lease, options));
   }
 
   async shardsMove({ space, shard, to }: ShardsMoveRequest, attempt: Attempt): Promise<void> {
-    await this.#onShards(attempt, (shards) => shards.move(space, { shard, to }, mutation(attempt)));
-  }
-
-  #onShards<T>(attempt: Attempt, action: (shards: Shards) => Promise<T>): Promise<T> {
-    return this.on(attempt, async ({ shards }) => {
-      if (shards !== undefined) return action(shards);
-      throw new KvorumError('ERR_NOT_FOUND', 'this version of the node has no shard spaces: upgrade it');
-    });
+    await this.on(attempt, ({ shards }) => shards.move(space, { shard, to }, mutation(attempt)));
   }
 }
 

@@ -20,7 +20,7 @@ import type {
 } from './api.ts';
 import { answerOf, queryOf, segment } from './http-call.ts';
 import { openStream, type HttpLink } from './http-link.ts';
-import type { ServerSentEvent } from './sse.ts';
+import type { ServerSentEvent } from './event-stream.ts';
 import { txnAnswerStep, txnJson } from './txn-wire.ts';
 import {
   array,

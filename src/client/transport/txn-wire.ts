@@ -1,6 +1,5 @@
 /** Converts transactions and their answers between the client and the JSON of the HTTP API. */
 import { textOf } from '../../base/utf8.ts';
-import { base64 } from '../bytes.ts';
 import type { TxnAnswerStep, TxnCompare, TxnRequest, TxnRequestStep, Value } from './api.ts';
 import { array, entryOrNull, keyJson, listed, number, object, prevOf, spanJson, type Json } from './wire-json.ts';
 
@@ -18,7 +17,7 @@ export function txnAnswerStep(value: unknown): TxnAnswerStep {
 
 function valueJson(value: Value): Json {
   const text = typeof value === 'string' ? value : textOf(value);
-  return text === null ? { value: base64(value as Uint8Array), encoding: 'base64' } : { value: text };
+  return text === null ? { value: (value as Uint8Array).toBase64(), encoding: 'base64' } : { value: text };
 }
 
 export function txnJson(request: TxnRequest): Json {

@@ -5,7 +5,6 @@ import { inspect } from 'node:util';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 
 import { globalDispatcher } from '../../../src/client/transport/global-fetch.ts';
-import { keyOfDispatcher } from '../../../src/client/transport/request-interceptors.ts';
 import { uuidOfKey } from '../../../src/kit/calls/short-keys.ts';
 import { NonRetryableError, runInContext } from '../../../src/kit/index.ts';
 import type { HttpClientOptions, Service } from '../../../src/kit/index.ts';
@@ -186,7 +185,7 @@ test('a client can send the short form of each key, in a header of its choice', 
 test('a timeout above 5 minutes lifts the time limits of fetch', async () => {
   const url = await serve((response) => void setTimeout(() => json(response, 'late'), 2000));
   // The limit of the usual agent is 5 minutes of real time.
-  const [usual, key] = [globalDispatcher()!, keyOfDispatcher()!];
+  const [usual, key] = [globalDispatcher()!, Symbol.for('undici.globalDispatcher.2')];
   const impatient = new (usual.constructor as new (options: object) => { close(): Promise<void> })({
     headersTimeout: 1,
   });
