@@ -6,9 +6,11 @@
  * shards of its instance. Shards arrive one by one, and must not each wait for a new stream.
  * Therefore a watch begins with all shards, returns to all of them when it gets a further shard,
  * and narrows only after its shards have settled.
+ *
+ * A stream does not stay silent: a member without a leader ends it, and the client moves it when a
+ * call, such as a renewal, finds its node frozen.
  */
 import type { Backoff } from '../base/backoff.ts';
-import { pause } from '../base/environment.ts';
 import { bytes, type Entry, type ResyncBatch, type WatchBatch } from '../client/index.ts';
 import { FOLDERS } from '../client/watch.ts';
 import { KvorumError } from '../errors.ts';
@@ -16,8 +18,6 @@ import { inBackground } from './background-context.ts';
 import { keepTrying } from './keep-trying.ts';
 import type { KitContext } from './types.ts';
 
-/** Interval of `check`. */
-const CHECK_MS = 3000;
 /** Time without a new shard after which a watch narrows. It also limits how often that happens. */
 const SETTLE_MS = 3000;
 /**
@@ -27,12 +27,9 @@ const SETTLE_MS = 3000;
 const RESUME_MS = 2000;
 
 /** `replaced`: the next stream follows at once. */
-type StreamEnd = 'stopped' | 'silent' | 'replaced';
+type StreamEnd = 'stopped' | 'replaced';
 
 export type KeyBatch = WatchBatch<Uint8Array> | ResyncBatch<Uint8Array>;
-
-/** Takes the revision of an entry that a read has found. True if the watch has not delivered it. */
-export type IsMissing = (revision: number) => boolean;
 
 /** Keeps a copy of a few keys. */
 interface CopyReader {
@@ -50,11 +47,6 @@ interface PutReader {
   readonly onPut: (entry: Entry<Uint8Array>) => void;
   /** Called whenever the watch has begun. Earlier puts may be missing; all later ones follow. */
   readonly onGap: () => void | Promise<void>;
-  /**
-   * Reads some of the entries, at intervals. A member of an earlier release keeps its watches open
-   * while it is cut off. So the watch begins again if it does not deliver what a read has found.
-   */
-  readonly check?: (isMissing: IsMissing, signal: AbortSignal) => Promise<void>;
 }
 
 /** `part`: name of the watch in reports of errors. */
@@ -74,6 +66,7 @@ export class PrefixWatch {
   #hasBegun = false;
   /** Rejected by the next attempt that fails; null if no caller of `start` waits. */
   #failed: PromiseWithResolvers<never> | null = null;
+  /** Revision up to which the watch has delivered. */
   #delivered = 0;
   /** Time of the last batch since the last gap. */
   #deliveredAt = -Infinity;
@@ -103,11 +96,6 @@ export class PrefixWatch {
     if (this.#hasBegun) return;
     this.#failed ??= Promise.withResolvers();
     await Promise.race([this.#failed.promise, this.ready()]);
-  }
-
-  /** Revision up to which the watch has delivered. */
-  get delivered(): number {
-    return this.#delivered;
   }
 
   /** Call it before the first read of a shard. Each later put is delivered, or a gap follows. */
@@ -150,19 +138,17 @@ export class PrefixWatch {
     return true;
   }
 
-  /** Resolves like `#copy`, or with false if the watch is silent. */
+  /** Resolves like `#copy`. */
   async #followPuts(reader: PutReader, backoff: Backoff): Promise<boolean> {
     // The first stream begins with a gap.
     this.#deliveredAt = -Infinity;
     for (;;) {
-      const end = await this.#followStream(reader, backoff);
-      if (end !== 'replaced') return end === 'stopped';
+      if ((await this.#followStream(reader, backoff)) === 'stopped') return true;
     }
   }
 
-  async #followStream({ onPut, onGap, check }: PutReader, backoff: Backoff): Promise<StreamEnd> {
+  async #followStream({ onPut, onGap }: PutReader, backoff: Backoff): Promise<StreamEnd> {
     const { client, environment } = this.#context;
-    const attempt = new AbortController();
     const resumes = environment.now() - this.#deliveredAt < RESUME_MS;
     const watch = client.with(bytes).watch({
       prefix: this.#options.prefix,
@@ -175,7 +161,6 @@ export class PrefixWatch {
     });
     let replaced: Promise<void> | undefined;
     this.#replaceStream = () => void (replaced ??= watch.close());
-    let silence: Promise<boolean> | undefined;
     try {
       const revision = await watch.ready();
       if (!resumes) {
@@ -183,11 +168,6 @@ export class PrefixWatch {
         await onGap();
       }
       this.#begun(backoff);
-      if (check !== undefined)
-        silence = this.#isSilent(check, attempt.signal).then(async (isSilent) => {
-          await watch.close();
-          return isSilent;
-        });
       for await (const batch of watch) {
         // The batch may lack the puts of a new shard.
         if (replaced !== undefined) break;
@@ -205,10 +185,8 @@ export class PrefixWatch {
       if (replaced === undefined || !KvorumError.is(error, 'ERR_CLOSED')) throw error;
     } finally {
       this.#replaceStream = null;
-      attempt.abort();
       await Promise.all([replaced, watch.close()]);
     }
-    if ((await silence) === true) return 'silent';
     return replaced === undefined || this.#ended.signal.aborted ? 'stopped' : 'replaced';
   }
 
@@ -231,22 +209,5 @@ export class PrefixWatch {
     this.#hasBegun = true;
     this.#failed = null;
     this.#ready.resolve();
-  }
-
-  /** Resolves with true when the watch lacks an entry, and with false when the signal aborts. */
-  async #isSilent(check: NonNullable<PutReader['check']>, signal: AbortSignal): Promise<boolean> {
-    let found = 0;
-    const isMissing: IsMissing = (revision) => {
-      found = Math.max(found, revision);
-      return revision > this.#delivered;
-    };
-    for (;;) {
-      await pause(this.#context.environment, CHECK_MS, signal);
-      if (signal.aborted) return false;
-      // The watch has had the time of a whole interval to deliver the entry.
-      if (found > this.#delivered) return true;
-      // The next read follows soon, and the watch reports its own errors.
-      await check(isMissing, signal).catch(() => undefined);
-    }
   }
 }

@@ -8,7 +8,6 @@ import type { Client } from '../../src/client/index.ts';
 import type { Attempt, RawBatch, Stream, WatchRequest } from '../../src/client/transport/api.ts';
 import { followPrefix } from '../../src/kit/follow-prefix.ts';
 import { service, topic } from '../../src/kit/index.ts';
-import { ServiceKeys } from '../../src/kit/keys.ts';
 import type { KitContext } from '../../src/kit/types.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
@@ -20,36 +19,24 @@ class Recorder extends SimTransport {
   readonly requests: WatchRequest[] = [];
   /** Keys of all events. */
   readonly received: string[] = [];
-  listed = 0;
-  /** The node ignores `folders`, like one of 0.8.0. */
-  isOld = false;
-  /** The narrow streams that are open now stay open, but deliver nothing. */
-  silence = (): void => void (this.#silentStreams = this.requests.length);
+  /** The node ignores `folders`, as behind a proxy that drops the header. */
+  sendsAll = false;
   /** Runs before a stream opens, and before a batch is returned. */
   beforeOpen: () => Promise<unknown> = () => Promise.resolve();
   beforeBatch: (batch: RawBatch) => unknown = () => undefined;
-  #silentStreams = 0;
 
   override async watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
-    const number = this.requests.push(request);
+    this.requests.push(request);
     await this.beforeOpen();
-    const stream = await super.watch(this.isOld ? { ...request, folders: undefined } : request, attempt);
+    const stream = await super.watch(this.sendsAll ? { ...request, folders: undefined } : request, attempt);
     const next = async (): Promise<RawBatch | null> => {
-      let batch = await stream.next();
-      while (batch !== null && request.folders !== undefined && number <= this.#silentStreams)
-        batch = await stream.next();
+      const batch = await stream.next();
       if (batch === null) return null;
       this.received.push(...batch.events.map(({ entry }) => entry.key));
       await this.beforeBatch(batch);
       return batch;
     };
     return { next, close: () => stream.close() };
-  }
-
-  override async list(...args: Parameters<SimTransport['list']>): ReturnType<SimTransport['list']> {
-    const page = await super.list(...args);
-    this.listed += page.entries.length;
-    return page;
   }
 }
 
@@ -65,10 +52,10 @@ function connect(cluster: SimCluster): { readonly client: Client; readonly link:
 }
 
 /** Returns a watch of `w/` that has narrowed to shard 1. `log` has its puts and gaps since then. */
-async function narrowedWatch(isOld = false) {
+async function narrowedWatch(sendsAll = false) {
   const cluster = await open();
   const { client, link } = connect(cluster);
-  link.isOld = isOld;
+  link.sendsAll = sendsAll;
   const log: unknown[] = [];
   const shards = new Map([[1, null]]);
   const context = { client, environment: kitEnvironment(cluster), report: (error: unknown) => log.push(error) };
@@ -231,7 +218,6 @@ test('each timer and each event is sent to one of four instances, also after a h
     for (const link of links) link.received.length = link.requests.length = 0;
     await order(20);
     await finish(1000);
-    // The checks take no watch for silent that has only left out the last puts.
     await cluster.advance(10_000);
     const received = links.flatMap((link) => link.received);
     expect(received.filter((key) => key.startsWith('kit/s/orders/w/'))).toHaveLength(20);
@@ -247,38 +233,4 @@ test('each timer and each event is sent to one of four instances, also after a h
   await order(20);
   await finish(1000);
   await expectEachOnce();
-});
-
-test('runs and events continue if the narrow streams of an instance fall silent', async () => {
-  const { links, order, finish } = await fleet(2);
-  links[1]!.silence();
-  await order(10);
-  await finish(7000);
-});
-
-test('four instances together list as many timers as one, to check their watches', async () => {
-  const { cluster, links } = await fleet(4);
-  const keys = new ServiceKeys('orders');
-  for (let batch = 0; batch < 12; batch++) {
-    const timers = Array.from({ length: 100 }, (_, i) => keys.timer(2 ** 50, 'pay', `${batch}-${i}`, 'wait'));
-    await cluster.run(cluster.client().txn({ then: timers.map((key) => ({ type: 'put', key, value: '' }) as const) }));
-  }
-  for (const link of links) link.listed = 0;
-  await cluster.advance(3000);
-  expect(links.reduce((sum, { listed }) => sum + listed, 0)).toBeLessThan(1100);
-});
-
-test('an instance lists a whole page of timers if the store changes and its watch says nothing', async () => {
-  const { cluster, links } = await fleet(4);
-  const keys = new ServiceKeys('orders');
-  links[1]!.silence();
-  await cluster.advance(3000);
-  for (let batch = 0; batch < 6; batch++) {
-    const timers = Array.from({ length: 100 }, (_, i) => keys.timer(2 ** 50, 'pay', `${batch}-${i}`, 'wait'));
-    await cluster.run(cluster.client().txn({ then: timers.map((key) => ({ type: 'put', key, value: '' }) as const) }));
-  }
-  links[1]!.listed = 0;
-  await cluster.advance(3000);
-  // Its share is 250, and its shards are spread over nearly all timers.
-  expect(links[1]!.listed).toBeGreaterThan(500);
 });

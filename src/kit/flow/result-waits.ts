@@ -1,7 +1,9 @@
 /** Callers that wait for the results of runs. They share one watch. */
+import { pause } from '../../base/environment.ts';
 import type { Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { followPrefix, type IsMissing, type PrefixWatch } from '../follow-prefix.ts';
+import { inBackground } from '../background-context.ts';
+import { followPrefix, type PrefixWatch } from '../follow-prefix.ts';
 import { parseRecord } from '../text-client.ts';
 import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';
@@ -27,10 +29,9 @@ export interface StartedRun {
   readonly revision: number;
 }
 
-/**
- * Runs that a process reads at a time to check its watch and the runs. While the watch is silent,
- * most of the runs that it waits for end, so a few of them suffice.
- */
+/** Interval of the search for lost runs, of which no watch tells. */
+const CHECK_MS = 3000;
+/** Runs that a process reads at a time. A restore loses many runs, so a few of them show it. */
 const MAX_READS = 16;
 
 const decoder = new TextDecoder();
@@ -41,6 +42,7 @@ export class ResultWaits {
   /** By the key of the result. The next reads are for the first ones. */
   readonly #waiting = new Map<string, Set<Caller>>();
   readonly #watch: PrefixWatch;
+  #checking: Promise<void> | null = null;
 
   constructor(context: KitContext) {
     this.#context = context;
@@ -49,7 +51,6 @@ export class ResultWaits {
       part: 'watch of results',
       onPut: (entry) => this.#deliver(entry.key, entry),
       onGap: () => this.#readAll(),
-      check: (isMissing, signal) => this.#read(isMissing, signal),
     });
   }
 
@@ -79,6 +80,7 @@ export class ResultWaits {
     this.#ended.signal.addEventListener('abort', onClose, { once: true });
     try {
       await Promise.race([this.#watch.ready(), promise]);
+      this.#checking ??= inBackground(() => this.#findLostRuns());
       const { result, revision } = await start();
       caller.isStarted = true;
       startedAt = revision;
@@ -100,7 +102,7 @@ export class ResultWaits {
 
   async stop(): Promise<void> {
     this.#ended.abort();
-    await this.#watch.stop();
+    await Promise.all([this.#watch.stop(), this.#checking]);
   }
 
   /** Delivers the results that were written before the watch started again. */
@@ -111,8 +113,18 @@ export class ResultWaits {
     }
   }
 
+  async #findLostRuns(): Promise<void> {
+    const { signal } = this.#ended;
+    for (;;) {
+      await pause(this.#context.environment, CHECK_MS, signal);
+      if (signal.aborted) return;
+      // The next read follows soon, and the watch reports an outage.
+      await this.#read(signal).catch(() => undefined);
+    }
+  }
+
   /** Reads some of the runs, in turn. Continues after a lost run: a restore loses many. */
-  async #read(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
+  async #read(signal: AbortSignal): Promise<void> {
     for (let left = this.#waiting.size; left > 0; left -= MAX_READS) {
       const next = [...this.#waiting].slice(0, MAX_READS);
       for (const [key, callers] of next) {
@@ -120,13 +132,13 @@ export class ResultWaits {
         this.#waiting.delete(key);
         this.#waiting.set(key, callers);
       }
-      const areLost = await Promise.all(next.map(([key, callers]) => this.#check(key, callers, isMissing, signal)));
+      const areLost = await Promise.all(next.map(([key, callers]) => this.#check(key, callers, signal)));
       if (!areLost.includes(true)) return;
     }
   }
 
   /** Ends the waits for a run that has finished or is lost. Resolves with true if it is lost. */
-  async #check(key: string, callers: ReadonlySet<Caller>, isMissing: IsMissing, signal: AbortSignal): Promise<boolean> {
+  async #check(key: string, callers: ReadonlySet<Caller>, signal: AbortSignal): Promise<boolean> {
     const { client, keys } = this.#context;
     // Before the reads: the run of another caller may start after them.
     const started = [...callers].filter(({ isStarted }) => isStarted);
@@ -144,8 +156,6 @@ export class ResultWaits {
       for (const { reject } of started) reject(lostRun(flow, id));
       return true;
     }
-    // Ends a watch that has missed the result.
-    isMissing(entry.modRevision);
     this.#deliver(key, entry);
     return false;
   }

@@ -3,7 +3,7 @@
  * hands them to the queues of the shards.
  */
 import { bytes, type Entry } from '../../../client/index.ts';
-import { followPrefix, type IsMissing, type PrefixWatch } from '../../follow-prefix.ts';
+import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
 import { JointReader } from '../../joint-reader.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
 import { eventsOf, parseEntryKey, type RawEvent } from '../event-entry.ts';
@@ -31,7 +31,6 @@ export class TopicFeed {
       shards: this.#queues,
       onPut: (entry) => this.#deliver(entry),
       onGap: () => this.#interrupt(),
-      check: (isMissing, signal) => this.#check(isMissing, signal),
     });
     void this.#watch.ready();
   }
@@ -75,12 +74,6 @@ export class TopicFeed {
     const entryKey = parseEntryKey(key.slice(this.#keys.allEvents.length));
     const queue = this.#queues.get(entryKey.shard);
     if (queue !== undefined) for (const raw of eventsOf(entryKey, value)) queue.offer(raw);
-  }
-
-  /** One commit writes the newest events and their position. */
-  async #check(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
-    const entry = await this.#context.client.with(bytes).get(this.#keys.last, { signal });
-    if (entry !== null) isMissing(entry.modRevision);
   }
 
   #interrupt(): void {

@@ -1,0 +1,38 @@
+/** The watches of an instance are at a node that fails. Only a watch tells it of new work. */
+import { expect, onTestFinished, test } from 'vitest';
+import * as z from 'zod';
+
+import { service, topic } from '../../src/kit/index.ts';
+import { simCluster } from '../../src/testing/index.ts';
+import { kitEnvironment } from './sim.ts';
+
+const events = topic('orders', { paid: z.object({ order: z.string() }) }, { key: 'order' });
+
+const CASES = ['n1', 'n2', 'n3'].flatMap((name) => ['cut off', 'frozen'].map((fault) => [name, fault] as const));
+
+test.each(CASES)('runs, results and events continue while %s is %s', async (name, fault) => {
+  const cluster = await simCluster({ seed: 35 });
+  onTestFinished(() => cluster.close());
+  const open = () => service('orders', { cluster: cluster.client(), environment: kitEnvironment(cluster) });
+  const [worker, caller] = [open(), open()];
+  const handled: string[] = [];
+  worker.flow('pay', (run) => run.step('charge', () => 'charged'));
+  worker.on(events.paid, ({ data }) => void handled.push(data.order));
+  await cluster.run(worker.start());
+  await cluster.run(caller.start({ producer: true }));
+  const order = async (id: string): Promise<void> => {
+    const [result] = await cluster.run(
+      Promise.all([caller.execute({ name: 'pay' }, id, null), caller.publish(events.paid, { order: id })]),
+    );
+    expect(result).toBe('charged');
+    await cluster.until(() => handled.includes(id), 'the handler has run');
+  };
+  await order('before');
+  await cluster.advance(10_000);
+  const others = cluster.nodes.map((node) => node.name).filter((other) => other !== name);
+  if (fault === 'frozen') cluster.node(name).pause();
+  else cluster.partition([name], others);
+  const before = cluster.now;
+  for (const id of ['a', 'b', 'c']) await order(id);
+  expect(cluster.now - before).toBeLessThan(5000);
+});
