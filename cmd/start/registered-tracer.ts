@@ -2,7 +2,10 @@
 import { VERSION } from '../../src/node/types/versions.ts';
 import type { Tracer } from '../../src/base/tracing.ts';
 
-/** Under this symbol, all copies of `@opentelemetry/api` 1.x in a process share their SDK. */
+/**
+ * Under this symbol, all copies of `@opentelemetry/api` 1.x in a process share their SDK. The
+ * bundled `trace.getTracer` would silently ignore an SDK whose API has a lower minor version.
+ */
 const SHARED_API = Symbol.for('opentelemetry.js.api.1');
 
 interface SharedApi {

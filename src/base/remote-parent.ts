@@ -1,8 +1,7 @@
 /** Continues the trace of another process. A client only sends traces, and does not load this. */
-import { SPAN_KIND, type Attributes, type Span, type SpanContext, type TraceContext, type Tracer } from './tracing.ts';
+import { ROOT_CONTEXT, trace, type SpanContext as ApiSpanContext } from '@opentelemetry/api';
 
-/** Key of the parent span in a context. */
-const SPAN_KEY = Symbol.for('OpenTelemetry Context Key SPAN');
+import { SPAN_KIND, type Attributes, type Span, type SpanContext, type TraceContext, type Tracer } from './tracing.ts';
 
 const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/u;
 const ONLY_ZEROS = /^0+$/u;
@@ -25,26 +24,6 @@ export function startRemoteChild(tracer: Tracer, name: string, parent: SpanConte
 
 /** Returns the context for a child of a span in another process, or for the root of a trace. */
 export function contextOf(parent: SpanContext | null): TraceContext {
-  if (parent === null) return new Context(new Map());
-  return new Context(new Map([[SPAN_KEY, { spanContext: () => ({ ...parent, isRemote: true }) }]]));
-}
-
-class Context implements TraceContext {
-  readonly #values: ReadonlyMap<symbol, unknown>;
-
-  constructor(values: ReadonlyMap<symbol, unknown>) {
-    this.#values = values;
-  }
-
-  getValue(key: symbol): unknown {
-    return this.#values.get(key);
-  }
-
-  setValue(key: symbol, value: unknown): TraceContext {
-    return new Context(new Map([...this.#values, [key, value]]));
-  }
-
-  deleteValue(key: symbol): TraceContext {
-    return new Context(new Map([...this.#values].filter(([each]) => each !== key)));
-  }
+  if (parent === null) return ROOT_CONTEXT;
+  return trace.setSpanContext(ROOT_CONTEXT, { ...(parent as ApiSpanContext), isRemote: true });
 }

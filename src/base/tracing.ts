@@ -1,6 +1,7 @@
 /**
- * Tracing with OpenTelemetry, without any of its packages: the part of its API that Kvorum uses,
- * and the W3C header `traceparent`, which connects spans of different processes.
+ * Tracing with OpenTelemetry: the part of its API that Kvorum uses, and the W3C header
+ * `traceparent`, which connects spans of different processes. The types are structural, so that the
+ * client needs no package.
  */
 
 export type Attributes = Record<string, string | number | boolean>;
