@@ -218,7 +218,6 @@ export class ShardHost {
   }
 }
 
-/** Instances of earlier releases count as workers. */
 function hasWorker(instances: readonly { readonly name: string }[]): boolean {
   return instances.some(({ name }) => !name.startsWith(STANDBY_NAME));
 }

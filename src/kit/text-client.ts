@@ -19,7 +19,7 @@ interface CodecContext {
   readonly hasCustomCodec?: boolean | undefined;
 }
 
-/** An earlier release of the package `kvorum-client` does not tell its codec, which then stays. */
+/** `kvorum-client` 0.10.0 does not tell its codec, which then stays. */
 function kindOf(client: unknown): 'text' | 'built-in' | 'custom' {
   return (client as Partial<Client> | undefined)?.codecForKit?.().kind ?? 'text';
 }

@@ -1,7 +1,5 @@
 /** The bundled `kvorum cells move` moves a service with PostgreSQL, under an access policy. */
 import { execFile } from 'node:child_process';
-import path from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -14,9 +12,8 @@ import { startNode } from '../../src/index.ts';
 import { postgres, service, topic } from '../../src/kit/index.ts';
 import type { Database } from '../../src/kit/index.ts';
 import { PostgresServer } from '../support/processes/postgres.ts';
-import { canRun, needs } from '../support/needs.ts';
+import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 const IDS = ['1', '2', '3', '4'];
@@ -67,19 +64,6 @@ async function startWorker({ urls, tokens }: GuardedSet, db: Database) {
   return { orders, checkout };
 }
 
-/** Version 0.2.0 knows no moves, and prints the refusal of the node. */
-async function expectReleaseIsRefused({ urls, tokens }: GuardedSet): Promise<void> {
-  const released = releasedVersion('1899bae');
-  onTestFinished(() => released.remove());
-  const load = (part: string): Promise<unknown> =>
-    import(pathToFileURL(path.join(released.root, 'src', part, 'index.ts')).href);
-  const kit = (await load('kit')) as { readonly service: typeof service };
-  const client = (await load('client')) as { readonly connect: typeof connect };
-  const cluster = client.connect(urls, { ...CLIENT, token: tokens.orders });
-  onTestFinished(() => cluster.close());
-  await expect(kit.service('orders', { cluster }).start()).rejects.toThrow(/cells move.*pass the new endpoints/u);
-}
-
 test(
   'open runs and unpublished rows move to two cells and back',
   { ...needs('postgres'), timeout: 300_000 },
@@ -118,9 +102,7 @@ test(
       await pay();
       const to = await startSet(cells);
       if (cells === 2) await expect(move(from, to, 'orders')).rejects.toThrow(/orders may not read/u);
-      const { stderr } = await move(from, to, 'mover');
-      expect(stderr.includes('cannot start with version 0.2.0')).toBe(cells === 1);
-      if (cells === 2 && canRun(history('1899bae'))) await expectReleaseIsRefused(from);
+      await move(from, to, 'mover');
       await pay();
       worker = await startWorker(to, db);
       from = to;

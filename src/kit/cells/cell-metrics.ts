@@ -1,5 +1,5 @@
 /** The parts of each cell register the same metrics. The service shows them with a label `cell`. */
-import { Counter, Gauge, Registry } from 'prom-client';
+import { Gauge, Registry, type Counter } from 'prom-client';
 
 import type { KitMetrics } from '../health/metrics.ts';
 
@@ -11,16 +11,14 @@ export function metricsOfCell(shared: KitMetrics): KitMetrics {
 /** Adds the metrics of `cells` to `registry`. All cells have the same counters and gauges. */
 export function mergeCellMetrics(registry: Registry, cells: readonly Registry[]): void {
   for (const { name, help } of cells[0]!.getMetricsAsArray()) {
-    const metrics = cells.map((cell) => cell.getSingleMetric(name) as Counter | Gauge);
-    const { labelNames } = metrics[0] as unknown as { readonly labelNames: readonly string[] };
-    const collect = async (): Promise<void> => {
-      const states = await Promise.all(metrics.map((metric) => metric.get()));
-      merged.reset();
-      for (const [cell, { values }] of states.entries()) {
-        for (const { labels, value } of values) merged.inc({ ...labels, cell }, value);
-      }
+    const merged = new Gauge({ name, help, registers: [registry] });
+    // The registry shows what `get` returns, so a counter keeps its type.
+    merged.get = async () => {
+      const states = await Promise.all(cells.map((cell) => (cell.getSingleMetric(name) as Counter | Gauge).get()));
+      const values = states.flatMap((state, cell) =>
+        state.values.map(({ labels, value }) => ({ labels: { ...labels, cell }, value })),
+      );
+      return { ...states[0]!, values };
     };
-    const options = { name, help, labelNames: [...labelNames, 'cell'], registers: [registry], collect };
-    const merged: Counter | Gauge = metrics[0] instanceof Counter ? new Counter(options) : new Gauge(options);
   }
 }

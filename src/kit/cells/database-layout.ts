@@ -15,8 +15,7 @@ const HELD = "service = '' and topic = $1";
 
 /**
  * Value of the column `service` in the row of kit_position that has the number of cells. The number
- * is negative if the service has left a set of cells. Earlier releases then refuse to start: they
- * would never publish the rows that producers of that set add.
+ * is negative if the service has left a set of cells. Producers of that set may still add rows.
  */
 export function layoutName(service: string): string {
   return `${service}#cells`;
@@ -68,7 +67,7 @@ export async function countUnpublished(sql: Sql, service: string, published: num
 
 /**
  * Notes the number of cells, and gives the rows after `published` to the relays of the cells.
- * Closes the fences of the single cluster, because earlier releases do not read the note.
+ * Closes the fences of the single cluster, so that none of its owners commits again.
  */
 export async function moveDatabase({ cell, database, service }: KitContext, published: number): Promise<void> {
   const { count } = cell!;

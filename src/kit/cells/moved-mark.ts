@@ -1,8 +1,7 @@
 /**
  * A service is closed in a cluster that it has left, and in a cell that a move still fills. The
  * mark refuses the start of an instance, and each start, message or event of a process without a
- * shard. Earlier releases do not read the mark, so the shard space of a closed service has a size
- * that no instance can join.
+ * shard. The shard space of a closed service also has a size that no instance can join.
  *
  * A start on cells sets a second mark in the single cluster of the service, which may be one of the
  * cells. That mark only refuses the work of processes that still use the cluster alone.

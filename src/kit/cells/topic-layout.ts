@@ -8,7 +8,7 @@ import { readCellRecord } from '../../client/cells/cell-tools.ts';
 import { KvorumError } from '../../errors.ts';
 import { inParallel } from '../in-parallel.ts';
 import { TopicKeys } from '../keys.ts';
-import { servicesOfTopic, unlessForbidden } from '../names/known-names.ts';
+import { servicesOfTopic } from '../names/known-names.ts';
 import type { KitContext } from '../types.ts';
 import { spaceOf } from './service-space.ts';
 
@@ -65,8 +65,7 @@ export class TopicCheck {
   /** For a service on one cluster. Rejects with ERR_CONFIG if it or a topic is on cells. */
   async start(context: KitContext, { published, subscribed }: ServiceTopics): Promise<void> {
     const { client, service } = context;
-    // Nodes of earlier releases do not let every caller read the record, and are no cells.
-    const record = await unlessForbidden(readCellRecord(client));
+    const record = await readCellRecord(client);
     this.#isBesideCells = record !== null && record.count > 1;
     if (record === null || !this.#isBesideCells) return;
     if ((await spaceOf(client, service))?.isOnCells === true) {

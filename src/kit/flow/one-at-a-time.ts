@@ -15,7 +15,7 @@ import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
 
 /**
  * Largest input that a queue marker repeats, as JSON: about the size of the marker's own two keys.
- * The copy saves a look-up some reads, and is the only input that a look-up of 0.9.0 shows.
+ * The copy saves a look-up some reads.
  */
 const MAX_COPIED_BYTES = 512;
 

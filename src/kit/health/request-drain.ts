@@ -1,6 +1,6 @@
 /** Ends the HTTP server of the program when the instance closes, so that no request is lost. */
 import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node:http';
-import { Server, type Socket } from 'node:net';
+import { Server } from 'node:net';
 import { setImmediate as turn } from 'node:timers/promises';
 
 import { sleep, within } from '../../base/environment.ts';
@@ -18,11 +18,6 @@ type Listener = Server & Partial<Pick<HttpServer, 'closeAllConnections' | 'close
 
 /** HTTP server of Node.js, or an app that has one, such as that of fastify. */
 export type RequestServer = Listener | { readonly server: Listener; close(): PromiseLike<unknown> };
-
-/** List of an HTTP server, which has a parser for each connection. */
-interface ConnectionList {
-  all?(): readonly { readonly socket?: Socket | null }[];
-}
 
 /** Options of `service.close`, for a shutdown that loses no request. */
 export interface CloseOptions {
@@ -65,13 +60,8 @@ export async function drainRequests(
     isOpen = false;
   });
   const endsAt = environment.now() + REQUESTS_TIMEOUT_MS;
-  let unused: readonly Socket[] = [];
   while (isOpen && environment.now() < endsAt) {
     server.closeIdleConnections?.();
-    const before = unused;
-    unused = unusedConnections(server);
-    // The first request of a new connection arrives after the connection.
-    for (const socket of unused) if (before.includes(socket)) socket.destroy();
     await within(environment, IDLE_CHECK_MS, closed);
     // Reads what has arrived while the event loop was blocked.
     await turn();
@@ -82,18 +72,6 @@ export async function drainRequests(
     throw new KvorumError('ERR_TIMEOUT', `requests that took longer than ${REQUESTS_TIMEOUT_MS} ms were cut off`);
   }
   await closed;
-}
-
-/**
- * Returns the connections that have received nothing. `closeIdleConnections` leaves them open, and
- * browsers and load balancers open some in advance. Node.js has no public list of connections.
- */
-function unusedConnections(server: Listener): readonly Socket[] {
-  const key = Object.getOwnPropertySymbols(server).find(({ description }) => description === 'http.server.connections');
-  if (key === undefined) return [];
-  const connections = (server as unknown as Record<symbol, ConnectionList | undefined>)[key];
-  const sockets = connections?.all?.().map(({ socket }) => socket) ?? [];
-  return sockets.filter((socket) => socket?.bytesRead === 0) as Socket[];
 }
 
 /** Ends the connection with the answer to this request. */

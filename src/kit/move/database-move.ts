@@ -202,7 +202,7 @@ async function raiseFences(sql: Sql, { service, count, token }: DatabaseSwitch):
   const rows = Array.from({ length: SHARDS }, (_, shard) => `($1, ${shard}, $2)`).join(', ');
   const raise = `insert into kvorum_fence (space, shard, token) values ${rows}
   on conflict (space, shard) do update set token = excluded.token`;
-  // The first releases know no cells, and do not read the layout.
+  // On cells, the fences of the single cluster stay closed, as `moveDatabase` leaves them.
   await sql.query(raise, [service, count === 1 ? token : Number.MAX_SAFE_INTEGER]);
   await sql.query(raise, [FENCE_SCOPE + service, token]);
 }

@@ -53,9 +53,6 @@ import { UnguardedWrites } from './unguarded-writes.ts';
 const LOOK_MS = 250;
 /** Clients check the cell record at least every 10 s while they call. */
 const SHUT_OUT_MS = 15_000;
-/** See `layoutName`. */
-const UPGRADE_WARNING =
-  'after this move, services with a database cannot start with version 0.2.0 of the kit: upgrade them before you stop them';
 
 export type MoveEvent =
   | { readonly type: 'copying'; readonly isLast: boolean; readonly done: number; readonly total: number }
@@ -101,7 +98,7 @@ class SetMove {
   }
 
   async run(): Promise<Decision> {
-    const { from, to, toText, databases, names, environment } = this.#options;
+    const { from, to, toText, names, environment } = this.#options;
     const stored = await readOutRecord(from);
     if (stored?.value.phase === 'aborting') throw refusal('a move is being given up: repeat the command with --abort');
     if (stored?.value.decision !== undefined && names !== null && !stored.value.hasNames) {
@@ -124,9 +121,6 @@ class SetMove {
     const others = names === null ? await countNamedKeys(from) : 0;
     const warning = `without --names, ${counted(others, 'key')} outside of the kit will stay in the old set`;
     if (others > 0) this.#options.onEvent({ type: 'warning', message: warning });
-    if (![1, to.length].includes(from.length) && [...databases.values()].some((each) => each !== null)) {
-      this.#options.onEvent({ type: 'warning', message: UPGRADE_WARNING });
-    }
     await this.#closeNew(targets, id, services);
     // Programs of `cells.of` may run without a trace.
     if (names !== null || (await runningOn(from, services, false)).length > 0) await this.#copy(targets, null);

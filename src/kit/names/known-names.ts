@@ -94,7 +94,7 @@ export async function shardCountOf(client: Client, service: string): Promise<num
 
 /** Returns the number of shards that a service on all cells has in this cluster. */
 async function shardsOfCell(client: Client): Promise<number> {
-  return SHARDS / ((await unlessForbidden(readCellRecord(client)))?.count ?? 1);
+  return SHARDS / ((await readCellRecord(client))?.count ?? 1);
 }
 
 /** Returns the error for a name. `known` is null if the caller may not list the names. */

@@ -73,7 +73,7 @@ export async function performReset(client: Client, plan: ResetPlan): Promise<num
     ...(topic === null ? [] : [delPrefix(new TopicKeys(name).prefix)]),
     ...(service === null ? [] : [delPrefix(new ServiceKeys(name).prefix)]),
   ];
-  // A person may have taken long to confirm the plan. Earlier releases store no declaration.
+  // A person may have taken long to confirm the plan.
   const present = await planReset(client, name, service === null ? 'topic' : topic === null ? 'service' : undefined);
   if (JSON.stringify(present) !== JSON.stringify(plan)) throw startedMeanwhile(name, 0);
   const isClosed = service !== null && (await client.get(new ServiceKeys(name).moved)) !== null;

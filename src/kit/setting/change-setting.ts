@@ -79,10 +79,7 @@ async function check(
   const leases = new Set(readers.map(({ instance }) => instance?.lease));
   const others = (await unlessForbidden(instancesOf(client, service)))?.filter(({ lease }) => !leases.has(lease)) ?? [];
   if (others.length > 0) {
-    warnings.add(
-      `${others.length} of the instances of ${service} did not check the value: they have an earlier release of ` +
-        'the kit, or lack the setting',
-    );
+    warnings.add(`${others.length} of the instances of ${service} did not check the value: they lack the setting`);
   }
   return { acceptedBy: readers.filter(({ answer }) => answer !== undefined).length, warnings: [...warnings] };
 }

@@ -2,8 +2,8 @@
  * HeldStarts lets starts of runs wait in the outbox while the service has too many unfinished runs,
  * and with them the messages to these runs. Events and other messages continue.
  *
- * A row that waits has an empty name of the service, so that no relay of an earlier version takes
- * it for an event. The column `topic` has the name, and `position` is -1 - SHARD.
+ * A row that waits has an empty name of the service, so that the relay does not read it with
+ * the events. The column `topic` has the name, and `position` is -1 - SHARD.
  */
 import type { Shard } from '../../client/index.ts';
 import { nameInCell } from '../cells/cell-place.ts';

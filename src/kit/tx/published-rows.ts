@@ -35,7 +35,7 @@ const MAX_REPORTS = 10_000;
 const MAX_IDS = 500;
 /** Begins the data of a row. The fields before it name the row. */
 const DATA = /,"(?:data|input|keys)":/u;
-/** Row without an effect, also for earlier releases. */
+/** Row without an effect. */
 const PLACEHOLDER: InvalidationItem = { type: 'invalidation', cache: 'kit', keys: [] };
 
 /** `name`: of the event, or what the row does to a run. Null for an invalidation. */

@@ -42,7 +42,7 @@ export interface CopiedCommit {
 /** Age from which a stamp is replaced, since readers take its number for the last commit's time. */
 export const KEPT_STAMP_MS = 1000;
 
-/** Key of the stamp below that of the run. Older versions ignore it, and delete it with the run. */
+/** Key of the stamp below that of the run. */
 export const STAMP_PART = 'n';
 
 /** First character of a copy's name if its writer stores end numbers: see shard-ends.ts. */

@@ -1,8 +1,6 @@
 /**
  * A restarted run of a loop takes its turn. Until then, the kit's function stands in for that of
  * the flow: it asks the loop, waits for the answer, and continues as a child of the loop.
- *
- * Earlier releases hold such a run, since its journal does not fit the function of the flow.
  */
 import { contextOf } from '../children/child-requests.ts';
 import type { Journal } from '../run/journal/journal.ts';
@@ -19,10 +17,7 @@ interface RestartedRun {
   save(): Promise<boolean>;
 }
 
-/**
- * Time after which the run asks again. It doubles each time. A restore may lose the request, and
- * the loop of an earlier release drops it.
- */
+/** Time after which the run asks again: a restore may lose the request. It doubles each time. */
 const ASK_AGAIN_MS = 60_000;
 
 function stepName(count: number): string {
@@ -41,7 +36,7 @@ export function waitForTurn(owner: RunOwner, restarted: RestartedRun): FlowFunct
   if (loop === undefined) return null;
   const needsTurn = isUnbegun(journal) ? owner.isLoop(loop.flow) : hasAskedForTurn(journal);
   if (!needsTurn) return null;
-  // An earlier release that cancels the run keeps only this link for the next restart.
+  // If the run is cancelled while it waits, its next restart finds the loop by this link.
   if (journal.record.parent === undefined) journal.setParent({ ...loop, run: NO_CALL, call: NO_CALL });
   return async (run, input) => {
     const request = { ...loop, message: NEXT_MESSAGE, data: { restarted: run.id } };

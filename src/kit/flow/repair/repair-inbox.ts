@@ -84,7 +84,7 @@ export class RepairInbox {
     this.answer(keys.run(name.flow, name.id), request, commit);
   }
 
-  /** Nodes of the first release do not know authors. */
+  /** Null if the cluster refuses to name the author. The request counts nevertheless. */
   async #principalOf(key: string): Promise<string | null> {
     try {
       return await this.#context.client.authorOf(key);

@@ -2,8 +2,7 @@
  * Requests of operators, as the cluster stores them until the owner of the run answers.
  *
  * A request is a timer of its run that is never due. So the watch and the scans of the timers
- * deliver it at no cost, before all other timers of the shard. Older versions neither perform nor
- * delete it, also not at the end of the run. See ADR 0033.
+ * deliver it at no cost, before all other timers of the shard. See ADR 0033.
  */
 import { joined, shardOf, type ServiceKeys } from '../../keys.ts';
 import type { RunName } from '../record/describe-run.ts';

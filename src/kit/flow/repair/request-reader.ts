@@ -1,9 +1,7 @@
 /** RequestReader reads the requests of operators for one run, also while the run is loading. */
-import type { FinishedRun } from '../records.ts';
 import type { Journal } from '../run/journal/journal.ts';
 import type { KitContext } from '../../types.ts';
 import type { ReceivedRequest, RepairInbox } from './repair-inbox.ts';
-import { conflict } from './repair-rules.ts';
 
 interface InboxOwner {
   readonly context: KitContext;
@@ -52,27 +50,17 @@ export class RequestReader {
       if (createRevision === journal?.createRevision) {
         this.unanswered.add(request);
         this.waiting = [...this.waiting, request].toSorted((a, b) => a.revision - b.revision);
-      } else if (createRevision <= revision) await this.#answerLate(request);
+      } else if (createRevision <= revision) this.#answerLate(request);
       // Otherwise the request is for the next run of this id.
       this.#read.add(key);
     }
   }
 
-  /** Answers a request whose run has ended, perhaps at an owner of an older version. */
-  async #answerLate(request: ReceivedRequest): Promise<void> {
-    const { context, repairs } = this.#owner;
+  /** Answers a request whose run has ended. */
+  #answerLate(request: ReceivedRequest): void {
+    const { repairs } = this.#owner;
+    if (request.action === 'continue' || request.action === 'restart') return repairs.drop(this.key, request);
     const name = { flow: this.#run.flow.name, id: this.#run.id };
-    if (request.action === 'continue') return repairs.drop(this.key, request);
-    if (request.action !== 'restart') {
-      return repairs.refuse(name, request, {
-        code: 'ERR_RUN_FINISHED',
-        message: 'it has ended before the request arrived',
-      });
-    }
-    // An older owner repeats the last commit of a run without a guard, if it has missed the answer.
-    const entry = await context.client.get(context.keys.finished(name.flow, name.id));
-    const isOverwritten = entry !== null && (JSON.parse(entry.value) as FinishedRun).run === request.run;
-    if (isOverwritten) repairs.refuse(name, request, conflict('its end was still being stored. Restart it again'));
-    else repairs.drop(this.key, request);
+    repairs.refuse(name, request, { code: 'ERR_RUN_FINISHED', message: 'it has ended before the request arrived' });
   }
 }

@@ -266,7 +266,7 @@ function originalsOf(stored: ReadonlyMap<string, string>): ParkedEvent[] {
   return events.filter(({ waiting }) => waiting === undefined);
 }
 
-/** The table has no columns for the further fields, and earlier versions ignore them. */
+/** The table has no columns for the further fields. */
 function bodyOf({ event, refusedBy }: ParkedEvent): string {
   return JSON.stringify({ refusedBy, ...event });
 }

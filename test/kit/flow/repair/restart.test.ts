@@ -4,7 +4,7 @@ import { KvorumError } from '../../../../src/errors.ts';
 import { NonRetryableError } from '../../../../src/kit/index.ts';
 import { simService } from '../../sim.ts';
 import { keysOf, outcomeOf } from '../flow-app.ts';
-import { checkout, RepairWorld, reportsOf } from './repair-world.ts';
+import { checkout, RepairWorld } from './repair-world.ts';
 
 const RESTART = { action: 'restart' } as const;
 
@@ -96,18 +96,4 @@ test.each(['is repeated', 'arrives late'])('a restarted run survives the last co
   expect(await world.reaches('finished')).toMatchObject({ result: 'P-7', repairs: [{ action: 'restart' }] });
   expect([charges, errors.map(String)]).toEqual([2, [expect.stringContaining('sold out')]]);
   await cluster.run(orders.close());
-});
-
-test('a restart that the repeated last commit of an older owner has overwritten is reported', async () => {
-  const world = await RepairWorld.create(() => Promise.reject(new NonRetryableError('sold out')));
-  const { cluster, operator } = world;
-  const app = await world.startOrder();
-  app.crash();
-  const [record] = (await cluster.run(operator.list({ prefix: 'kit/s/orders/d/' }))).entries;
-  await world.repair(RESTART, 0);
-  await cluster.run(operator.deleteRange({ prefix: 'kit/s/orders/f/' }));
-  await cluster.run(operator.put(record!.key, record!.value));
-  await cluster.run(app.start());
-  await cluster.until(() => reportsOf(app, /Restart it again/u).length > 0, 'the report');
-  expect(await world.repair(RESTART)).toEqual({ isApplied: true });
 });

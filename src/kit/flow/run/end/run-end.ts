@@ -169,7 +169,7 @@ export class RunEnd {
       this.#owner.delete(run, [...operations, ...kept, ...mark]);
     if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return run.leave();
     this.#dropCopy();
-    // Before a handoff: an owner of an earlier release would drop a message without a run.
+    // Before a handoff, so that the next owner finds a run for each message.
     const starting = startForMessages(context, loop).then(() => keptIds.trim());
     await starting.finally(() => this.#owner.reload(run));
   }

@@ -371,7 +371,7 @@ export class Journal {
     return this.#bytes;
   }
 
-  /** Key with the number of lost owners. Older versions ignore it. */
+  /** Key with the number of lost owners. */
   get #lossesKey(): string {
     return `${this.key}losses`;
   }
@@ -820,7 +820,7 @@ export class Journal {
   }
 }
 
-/** `run`: key of the record. Older versions ignore the decisions, and delete them with the run. */
+/** `run`: key of the record. */
 export function decisionsKey(run: string): string {
   return `${run}decisions`;
 }

@@ -17,7 +17,7 @@ import type { Positions } from '../replay/positions.ts';
 export class MessageCounts {
   readonly #journal: Journal;
   readonly #removed: ReadonlySet<string>;
-  /** Number of messages that the function has got. Older versions use only this number. */
+  /** Number of messages that the function has got. */
   #received: number;
   /** Number of messages for which the invariant holds. */
   #floor: number;
