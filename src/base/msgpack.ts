@@ -4,7 +4,8 @@
  *
  * Replicas must read the same bytes as the same values, so there is one decoder, here. The decoders
  * of msgpackr differ: the JavaScript one drops a byte order mark at the beginning of a long string.
- * The native one, which is used where its package is installed, keeps it.
+ * The native one keeps it, but is an optional package. So with msgpackr, a replica without that
+ * package would get another state than the other replicas.
  *
  * Strings are decoded by the WHATWG standard, and a byte order mark is a character like any other.
  * A lone surrogate has no UTF-8 form and is read as U+FFFD.

@@ -293,7 +293,8 @@ interface NativeBatch {
  * LevelBatch fills a native batch, which it returns to `spare` after the write. classic-level frees
  * a native batch only in a full collection, and V8 does not know its size. So a new batch for each
  * write would keep hundreds of megabytes. LevelBatch calls the private methods of the batch, since
- * the public methods allow only one write. So package.json pins the version of classic-level.
+ * the public methods allow only one write. So package.json pins the version of classic-level. The
+ * public `batch(array)` frees its memory at once, but takes about a quarter more CPU time.
  */
 class LevelBatch implements EngineBatch {
   readonly #database: Database;
