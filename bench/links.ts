@@ -9,7 +9,7 @@ import { openIdentity } from '../src/node/identity/identity.ts';
 import { realPlatform } from '../src/node/platform/real-platform.ts';
 import { openMemoryStore } from '../src/storage/memory/memory-store.ts';
 import { createLibp2pTransport } from '../src/transport/libp2p/libp2p-transport.ts';
-import { PROTOCOL_VERSION } from '../src/transport/limits.ts';
+import { PROTOCOL_RANGE } from '../src/transport/handshake/protocol-range.ts';
 import type { Transport } from '../src/transport/types.ts';
 import { until } from './process-sandbox.ts';
 
@@ -70,7 +70,7 @@ async function peer(name: string): Promise<{ readonly id: string; readonly trans
         address: transport.address,
         http: '',
         pid: process.pid,
-        protocol: PROTOCOL_VERSION,
+        protocol: PROTOCOL_RANGE[0],
         extra: {},
       }),
       admit: () => ({ ok: true }),

@@ -44,7 +44,7 @@ export interface BatchedAnswer {
   readonly retryAfter?: number;
 }
 
-/** Option of an acquisition in a batch. Agents pass it on, and members before 0.7.0 ignore it. */
+/** Option of an acquisition in a batch. Agents pass it on. */
 export interface UnlessInUse {
   /** If the name is in use, the member proposes nothing: ERR_LOCK_HELD with `details.isUntried`. */
   readonly unlessInUse?: boolean;

@@ -116,7 +116,7 @@ export interface WatchOptions {
   readonly filter?: 'put' | 'delete' | undefined;
   /**
    * @internal Names with commas between them. Delivers only the keys `PREFIX NAME/…`, and reports
-   * progress within a second after any other change below `prefix`. Members before 0.9.0 ignore it.
+   * progress within a second after any other change below `prefix`.
    */
   readonly folders?: string | undefined;
   /** Ends the iteration. */
@@ -217,7 +217,7 @@ export interface Leases {
   renew(id: string, options?: CallOptions): Promise<LeaseAnswer>;
   /**
    * @internal `canWait`: no other renewal waits for the response, so this one may wait to share a
-   * log entry. Members before 0.9.0 ignore it.
+   * log entry.
    */
   renew(id: string, options?: CallOptions & { readonly canWait?: boolean | undefined }): Promise<LeaseAnswer>;
   /**

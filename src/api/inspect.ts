@@ -56,11 +56,8 @@ export interface MemberStatus {
   readonly queues: { readonly writes: number; readonly reads: number; readonly entries: number };
   /** The other members that it does not see alive, by name. */
   readonly unhealthy: Readonly<Record<string, 'suspect' | 'unreachable'>>;
-  /**
-   * Requests that it gets, by principal, the busiest first. Empty without an access policy, and
-   * absent from a member of an earlier release.
-   */
-  readonly requests?: readonly RequestRate[];
+  /** Requests that it gets, by principal, the busiest first. Empty without an access policy. */
+  readonly requests: readonly RequestRate[];
 }
 
 export interface MemberStats {
@@ -75,7 +72,7 @@ export interface MemberStats {
   readonly roundTripMs: number | null;
   /** Last full second; null if the member has not reported for five seconds. */
   readonly now: StatsValues | null;
-  /** Null if the member has not reported for five seconds, or is of an older version. */
+  /** Null if the member has not reported for five seconds. */
   readonly status?: MemberStatus | null;
   /** Up to 300 seconds. */
   readonly seconds?: StatsSeries;

@@ -440,10 +440,7 @@ export interface ClusterInfo {
   readonly term: number;
   readonly revision: number;
   readonly members: readonly MemberInfo[];
-  /**
-   * Feature level of the cluster. Absent on nodes of the first release, and before the node has
-   * joined a cluster.
-   */
+  /** Feature level of the cluster. Absent before the node has joined a cluster. */
   readonly featureLevel?: number;
   /** Begin of the leadership, milliseconds since the epoch; null without a leader. */
   readonly leaderSinceMs?: number | null;

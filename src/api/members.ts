@@ -30,19 +30,15 @@ export interface MemberInfo {
    * not heard of it yet.
    */
   readonly incarnation: number | null;
-  /**
-   * Version of the member's software. Null if the member does not send it, as in the first release,
-   * or has not been connected yet. Absent, like the next two fields, if a node of the first release
-   * answers.
-   */
-  readonly version?: string | null;
+  /** Version of the member's software; null if it has not been connected yet. */
+  readonly version: string | null;
   /** Highest feature level that the member supports; null if it has not been connected yet. */
-  readonly featureLevel?: number | null;
+  readonly featureLevel: number | null;
   /**
    * Oldest and newest protocol version that the member supports; null if it has not been connected
    * yet.
    */
-  readonly protocols?: readonly [oldest: number, newest: number] | null;
+  readonly protocols: readonly [oldest: number, newest: number] | null;
   /**
    * Start of the process, milliseconds since the epoch. Of other members known while somebody calls
    * `inspect.stats`, like `roundTripMs` and `appliedIndex`.

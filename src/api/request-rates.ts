@@ -16,7 +16,7 @@ export interface RequestRate {
 export interface ClusterRequests {
   /** The highest rate first. `byMember`: rates by the name of the member that got the requests. */
   readonly principals: readonly (RequestRate & { readonly byMember: Readonly<Record<string, number>> })[];
-  /** Members whose requests are missing: they have not reported, or run an earlier release. */
+  /** Members whose requests are missing, because they have not reported. */
   readonly missing: readonly string[];
 }
 

@@ -121,10 +121,10 @@ export interface ShardJoinAnswer extends Written {
   readonly shards: number;
   readonly version: number;
   readonly drainTimeoutMs: number;
-  /** State-machine time, milliseconds since the epoch. Absent from nodes of earlier releases. */
-  readonly time?: number;
-  /** Clock of the cluster, milliseconds since the epoch. Absent from nodes of earlier releases. */
-  readonly clockMs?: number;
+  /** State-machine time, milliseconds since the epoch. */
+  readonly time: number;
+  /** Clock of the cluster, milliseconds since the epoch. */
+  readonly clockMs: number;
 }
 
 export interface ShardOwnership {
@@ -158,8 +158,8 @@ export interface ShardSyncAnswer {
   readonly ttlMs: number;
   /** State-machine time, milliseconds since the epoch. */
   readonly time: number;
-  /** Clock of the cluster, milliseconds since the epoch. Absent from nodes of earlier releases. */
-  readonly clockMs?: number;
+  /** Clock of the cluster, milliseconds since the epoch. */
+  readonly clockMs: number;
   /**
    * Space version of `owned` and `draining`. An instance ignores lists that are older than what it
    * knows.

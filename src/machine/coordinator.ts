@@ -151,7 +151,7 @@ export class Coordinator {
 
   /**
    * Digest of all tables, equal on replicas at the same position. Below feature level 3 there are
-   * no shards, and older nodes do not count their tables.
+   * no shards, and its digest must not count their tables.
    */
   digest(featureLevel: number): readonly number[] {
     const tables = [...this.#tables.values()];

@@ -63,10 +63,7 @@ export function featureLevelMessage(command: string, needed: number, level: numb
   );
 }
 
-/**
- * Reads the feature level from the Hello or cluster map of a peer. Peers of the first release send
- * none.
- */
+/** Reads the feature level of a Hello or a cluster map. A map of the first level has none. */
 export function parseFeatureLevel(value: unknown): number {
   return typeof value === 'number' && Number.isSafeInteger(value) ? value : FIRST_FEATURE_LEVEL;
 }

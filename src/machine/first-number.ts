@@ -17,8 +17,7 @@ export const MAX_NUMBER = 2 ** 52;
 
 /**
  * Returns the offset of a cluster whose first command has this time. It is 0 for clusters that
- * began at the level of the first release, since replicas of that release would assign other
- * numbers.
+ * began at the first feature level, whose stored logs were applied without an offset.
  */
 export function numberOffset(firstTimeMs: number, featureLevel: number): number {
   return featureLevel <= FIRST_FEATURE_LEVEL ? 0 : numberAt(firstTimeMs);

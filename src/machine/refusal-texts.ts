@@ -5,7 +5,7 @@
  * The result of a command with an idempotency key is part of the replicated state. If members of
  * two versions stored other messages or `details`, their states would differ. So these messages
  * cannot change without a feature level, and the fields are not stored: the node that responds
- * derives them from the message, also from one that an older member has stored or forwarded.
+ * derives them from the message, also from one that is stored or forwarded.
  */
 import type { CommandRefusal } from '../kv/types.ts';
 import type { LockKind } from '../lock/types.ts';

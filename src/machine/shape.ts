@@ -88,7 +88,7 @@ export function list<T>(shape: Shape<T>): Shape<readonly T[]> {
   };
 }
 
-/** A last field that earlier versions do not send. It is left out if it is undefined. */
+/** A last field that stored commands and records may lack. It is left out if it is undefined. */
 export function optional<T>(shape: Shape<T>): Shape<T> & { readonly isOptional: true } {
   return { ...shape, isOptional: true };
 }

@@ -18,26 +18,23 @@ type FrameRow = readonly [leastProtocol: number, handler: Handler];
 type EarlyKind = 'requests' | 'answers' | 'joined' | 'clock' | 'pledge';
 
 const TABLE: Readonly<Record<Exclude<keyof typeof FRAME, EarlyKind>, FrameRow>> = {
-  propose: [1, ({ replica }, from, bytes) => replica.proposeFrame(from, decodePropose(bytes))],
-  proposeResult: [1, ({ replica }, from, bytes) => replica.resultFrame(from, decodeAnswers(bytes))],
-  transfer: [1, ({ transfer }, from, bytes) => transfer.requestFrame(from, bytes)],
-  transferResult: [1, ({ transfer }, from, bytes) => transfer.resultFrame(from, bytes)],
-  stored: [1, ({ ackedIndexes }, from, bytes) => ackedIndexes.stored(from, decodeStored(bytes))],
-  memberCall: [1, ({ members }, from, bytes) => members.callFrame(from, bytes)],
-  memberResult: [1, ({ members }, from, bytes) => members.resultFrame(from, bytes)],
-  join: [1, ({ members }, from, bytes) => members.joinFrame(from, bytes)],
-  // Not all nodes of version 1 know the next two kinds, so their senders look at the Hello.
-  copy: [1, ({ copies }, _from, bytes) => copies.frame(bytes)],
-  secret: [1, ({ replica, secrets }, from, bytes) => secrets.frame(isMember(replica, from), bytes)],
-  stats: [2, ({ inspector }, from, bytes) => inspector.exchange.frame(from, bytes)],
-  digest: [2, ({ comparison }, from, bytes) => comparison.frame(from, bytes)],
-  shardLoads: [3, ({ inspector }, from, bytes) => inspector.shardLoads.frame(from, bytes)],
-  trust: [4, ({ repairer }, from, bytes) => repairer.frame(from, bytes)],
-  hosts: [4, ({ hosts }, from, bytes) => hosts.frame(from, bytes)],
-  vitals: [4, ({ health }, from, bytes) => health.frame(from, bytes)],
-  // Its senders look at the Hello, too.
-  votes: [4, ({ members }, from, bytes) => members.voteFrame(from, bytes)],
-  // Version 5 also knows the vouches of Raft.
+  propose: [5, ({ replica }, from, bytes) => replica.proposeFrame(from, decodePropose(bytes))],
+  proposeResult: [5, ({ replica }, from, bytes) => replica.resultFrame(from, decodeAnswers(bytes))],
+  transfer: [5, ({ transfer }, from, bytes) => transfer.requestFrame(from, bytes)],
+  transferResult: [5, ({ transfer }, from, bytes) => transfer.resultFrame(from, bytes)],
+  stored: [5, ({ ackedIndexes }, from, bytes) => ackedIndexes.stored(from, decodeStored(bytes))],
+  memberCall: [5, ({ members }, from, bytes) => members.callFrame(from, bytes)],
+  memberResult: [5, ({ members }, from, bytes) => members.resultFrame(from, bytes)],
+  join: [5, ({ members }, from, bytes) => members.joinFrame(from, bytes)],
+  copy: [5, ({ copies }, _from, bytes) => copies.frame(bytes)],
+  secret: [5, ({ replica, secrets }, from, bytes) => secrets.frame(isMember(replica, from), bytes)],
+  stats: [5, ({ inspector }, from, bytes) => inspector.exchange.frame(from, bytes)],
+  digest: [5, ({ comparison }, from, bytes) => comparison.frame(from, bytes)],
+  shardLoads: [5, ({ inspector }, from, bytes) => inspector.shardLoads.frame(from, bytes)],
+  trust: [5, ({ repairer }, from, bytes) => repairer.frame(from, bytes)],
+  hosts: [5, ({ hosts }, from, bytes) => hosts.frame(from, bytes)],
+  vitals: [5, ({ health }, from, bytes) => health.frame(from, bytes)],
+  votes: [5, ({ members }, from, bytes) => members.voteFrame(from, bytes)],
   places: [5, ({ replica }, from, bytes) => replica.placesFrame(from, decodePlaces(bytes))],
 };
 

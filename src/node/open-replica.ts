@@ -1,7 +1,6 @@
 /** Opens the replica of a node, and connects its events to the parts that are created after it. */
 import type { SoftState } from '../raft/types.ts';
 import type { PeerPortOptions } from './peer-port.ts';
-import { FRAME } from './peers/frame-kinds.ts';
 import type { Loop } from './replica/loop.ts';
 import { raftOptions } from './replica/raft-options.ts';
 import { StateTrust } from './replica/repair/state-trust.ts';
@@ -52,7 +51,6 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     },
     isDisputed: () =>
       joined()?.comparison.isDisputed((id) => joined()?.repairer.trustLevelOf(id) === 'trusted') === true,
-    mayVouch: () => runtime.platform.isOneHost !== true && joined()?.messenger.allKnow(FRAME.places) === true,
     repairFailed: (error) => joined()?.repairer.failed(error),
     stateReplaced: () => {
       for (const part of parts()) part.stateReplaced?.();

@@ -215,7 +215,7 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
  * split the vote.
  */
 function breakTie(state: RaftState, { from, term, lastIndex, lastTerm }: VoteRequest): void {
-  if (state.options.neverYields === true || state.ticksSinceLeader === Infinity) return;
+  if (state.ticksSinceLeader === Infinity) return;
   // A sender of an earlier term is about to learn the current one, which ends its pre-vote.
   if (term <= state.term) return;
   // A node yields at most once: the other may be unable to win, for example if it hears nothing.

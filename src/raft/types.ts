@@ -160,8 +160,6 @@ export interface RaftOptions {
    * `peersLinked`.
    */
   readonly crashHintTicks: number;
-  /** If true, the node never yields to a crossing pre-vote (ADR 0095). Only simulations set it. */
-  readonly neverYields?: boolean | undefined;
   /** Returns a uniform number in [0, 1), from the driver's seeded or real source. */
   readonly random: () => number;
 }

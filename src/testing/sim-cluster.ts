@@ -44,8 +44,8 @@ export interface SimClusterOptions {
   /** Settings for stored data and its limits. */
   readonly store?: PartialOptions<StoreOptions> | undefined;
   /**
-   * Delay and loss of frames. Default: 0.5 to 1.5 ms one way, no loss. If you set `delayMs`, the
-   * nodes count as apart, so a follower of three voters can apply a write before the leader.
+   * Delay and loss of frames. Default: 0.5 to 1.5 ms one way, no loss. From a round trip of 1 ms
+   * on, a follower of three voters can apply a write before the leader, as in a real cluster.
    */
   readonly network?: PartialOptions<Pick<MemoryNetworkOptions, 'delayMs' | 'lose'>> | undefined;
   /** Returns the duration of a disk write of a node in milliseconds. Default 0.3. */
@@ -135,7 +135,6 @@ export class SimCluster {
         ...given,
       },
       writeMs: () => writeMs?.(name) ?? 0.3,
-      isOneHost: this.#options.network?.delayMs === undefined,
       ...(rate === undefined ? {} : { clockRate: rate }),
       ...(platform === undefined ? {} : { platform }),
       ...(ended === undefined ? {} : { ended }),

@@ -8,13 +8,13 @@ import type { Node } from '../node/node.ts';
 import { openNode } from '../node/create-node.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
 import type { KvorumNode, NodeOptions } from '../api/kvorum-node.ts';
-import { createRaft } from '../raft/raft.ts';
 import {
   MemoryDisk,
   openMemoryStore,
   type CrashOptions,
   type MemoryDiskOptions,
 } from '../storage/memory/memory-store.ts';
+import { createRaft } from '../raft/raft.ts';
 import type { MemoryNetwork } from '../transport/memory-transport.ts';
 import type { Random } from './random.ts';
 import { seededKey } from './seeded-key.ts';
@@ -32,8 +32,6 @@ export interface SimNodeSpec {
   readonly clockRate?: number | undefined;
   /** Returns the duration of its next disk write in milliseconds. */
   readonly writeMs: () => number;
-  /** See `Platform.isOneHost`. */
-  readonly isOneHost?: boolean | undefined;
   /** Observes the platform, or replaces a part of it. Default: the platform is unchanged. */
   readonly platform?: ((node: SimNode, platform: NodePlatform) => NodePlatform) | undefined;
   /** Called when its process has ended for any reason. */
@@ -260,7 +258,6 @@ export class SimNode {
   #platform(process: VirtualProcess): NodePlatform {
     const { network, random } = this.#spec;
     const platform: NodePlatform = {
-      isOneHost: this.#spec.isOneHost,
       env: process,
       pid: this.starts,
       openStore: ({ outlivesState }) => openMemoryStore({ disk: this.disk, outlivesState }),
@@ -274,8 +271,7 @@ export class SimNode {
       createTransport: async ({ listen, credential, wallTime, handlers }) =>
         network.createTransport({ address: listen, credential, wallTime, handlers, process }),
       createKey: () => Promise.resolve(seededKey(random.bytes(32))),
-      // Tests of users name the leaders that a seed elects (ADR 0095).
-      createCore: (options, log, initial) => createRaft({ ...options, neverYields: true }, log, initial),
+      createCore: createRaft,
     };
     return this.#spec.platform?.(this, platform) ?? platform;
   }
@@ -314,7 +310,7 @@ export class SimNode {
   #diskOptions(): MemoryDiskOptions {
     const { time, writeMs } = this.#spec;
     return {
-      // Every third node has the data format of the first release.
+      // Every third node has data format 2, whose log is in LevelDB.
       hasLogFiles: this.name.charCodeAt(this.name.length - 1) % 3 !== 0,
       schedule: (task) => void this.#process?.schedule(writeMs(), task),
       now: () => time.now,

@@ -109,10 +109,4 @@ export function channelProtocol(channel: Channel): string {
 
 export const ADMISSION_PROTOCOL = '/kvorum/admission/2';
 
-/**
- * Value of `Hello.protocol`: the oldest version of the wire format that this node speaks. The first
- * release admits no other.
- */
-export const PROTOCOL_VERSION = 1;
-
 export const CHANNEL_COUNT = CHANNELS.length;

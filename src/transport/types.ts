@@ -36,10 +36,7 @@ export interface Hello {
   readonly http: string;
   /** Process id on its host, shown in /v1/cluster. */
   readonly pid: number;
-  /**
-   * Oldest version of the wire format that the node speaks: 1. See protocol-range.ts for the newest
-   * one.
-   */
+  /** Oldest version of the wire format that the node speaks; see protocol-range.ts. */
   readonly protocol: number;
   /**
    * Fields of the driver (bootstrap map and state, highest index …). Plain JSON data. The transport

@@ -15,6 +15,9 @@ export function member(name: string, change: Partial<MemberInfo> = {}): MemberIn
     appliedIndex: null,
     metadata: null,
     incarnation: 1,
+    version: null,
+    featureLevel: null,
+    protocols: null,
     ...change,
   };
 }

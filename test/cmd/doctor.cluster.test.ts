@@ -115,8 +115,6 @@ test.each([
   [{ 'replica_stalled{reason="diverged"}': 1, replica_untrusted: 1 }, 'its state differs', /^it repairs itself/u],
   [{ replica_untrusted: 1 }, 'its state is damaged, and no member can', /^start a healthy member/u],
   [{ log_damaged: 1, replica_untrusted: 0 }, 'its log is damaged', /`kvorum member remove n3`/u],
-  // An earlier release has no mark.
-  [{ 'replica_stalled{reason="diverged"}': 1 }, 'its state differs', /`kvorum member remove n3`/u],
 ])('a member with %j is one failure, and still counts for the majority', (metrics, message, help) => {
   const findings = examine([...healthy.slice(0, 2), node('n3', { metrics })], NOW);
   expect(findings.filter(({ level }) => level !== 'ok')).toEqual([
@@ -194,6 +192,11 @@ test('nodes of different clusters are a failure that names the clusters', () => 
 const remote = 'http://10.0.0.2:7101';
 const WITH_HEAP = { kv_quota_bytes: 100, state_heap_bytes: 90, state_heap_limit_bytes: 100 };
 const gib = 2 ** 30;
+const certificateFor = (seconds: number) => ({
+  tls_not_after_seconds: NOW / 1000 + seconds,
+  'credential_warn_after_seconds{kind="certificate"}': NOW / 1000 + seconds - 21 * 86_400,
+});
+
 const problems: readonly (readonly [check: string, level: Level, message: string, options: Options])[] = [
   ['leader', 'fail', 'no leader is known', { leader: null }],
   [
@@ -236,14 +239,12 @@ const problems: readonly (readonly [check: string, level: Level, message: string
     { metrics: { disk_free_bytes: 5 * gib, disk_size_bytes: 100 * gib } },
   ],
   ['disk', 'fail', '1 % of the disk is free', { metrics: { disk_free_bytes: gib, disk_size_bytes: 100 * gib } }],
-  ['disk', 'warn', 'the last sync took 250 ms', { metrics: { store_last_sync_seconds: 0.25 } }],
   ['disk', 'warn', 'a sync takes 250 ms', { metrics: { store_usual_sync_seconds: 0.25 } }],
   ['leader', 'warn', 'n2: knows no leader', { metrics: { raft_has_leader: 0 } }],
   ['hosts', 'warn', 'n2 is sick: its disk is slow', { metrics: { 'replica_sick{cause="disk"}': 1 } }],
   ['replicas', 'warn', 'n2: has repaired its state 2 times', { metrics: { replica_recent_repairs: 2 } }],
   ['quota', 'warn', '81 % of its quota', { metrics: { kv_live_bytes: 81, kv_bytes: 99, kv_quota_bytes: 100 } }],
-  ['quota', 'warn', '85 % of its quota', { metrics: { kv_bytes: 85, kv_quota_bytes: 100 } }],
-  ['quota', 'fail', '97 % of its quota', { metrics: { kv_bytes: 97, kv_quota_bytes: 100 } }],
+  ['quota', 'fail', '97 % of its quota', { metrics: { kv_live_bytes: 97, kv_quota_bytes: 100 } }],
   ['quota', 'warn', '90 % of the keys that fit into memory', { metrics: { ...WITH_HEAP, kv_live_bytes: 81 } }],
   ['quota', 'fail', '96 % of its quota', { metrics: { ...WITH_HEAP, kv_live_bytes: 96 } }],
   ['clocks', 'warn', 'differ by 7.0 s', { clockOffset: -7 }],
@@ -265,8 +266,8 @@ const problems: readonly (readonly [check: string, level: Level, message: string
   ['limits', 'warn', 'may open 1024 files', { metrics: { max_open_files: 1024 } }],
   ['http', 'warn', 'everybody in the network', { endpoint: remote, isOpen: true }],
   ['http', 'warn', 'clear text', { endpoint: remote }],
-  ['certificates', 'warn', 'expires in 3 days', { metrics: { tls_not_after_seconds: NOW / 1000 + 3.5 * 86_400 } }],
-  ['certificates', 'fail', 'has expired', { metrics: { tls_not_after_seconds: NOW / 1000 - 60 } }],
+  ['certificates', 'warn', 'expires in 3 days', { metrics: certificateFor(3.5 * 86_400) }],
+  ['certificates', 'fail', 'has expired', { metrics: certificateFor(-60) }],
   [
     'certificates',
     'fail',

@@ -8,7 +8,8 @@ type Status = NonNullable<MemberStats['status']>;
 
 function member(name: string, status: Partial<Status> | null): MemberStats {
   const queues = { writes: 0, reads: 0, entries: 0 };
-  const whole = status === null ? null : { leader: 'n2', term: 8, disk: null, queues, unhealthy: {}, ...status };
+  const whole =
+    status === null ? null : { leader: 'n2', term: 8, disk: null, queues, unhealthy: {}, requests: [], ...status };
   return { name, roundTripMs: null, now: null, status: whole };
 }
 

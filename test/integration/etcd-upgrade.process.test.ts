@@ -1,7 +1,6 @@
 /**
- * Rolling upgrades from each release under load, as a client of etcd's API sees them. Calls that
- * need the new feature level say so until the upgrade is finished. All others work on each upgraded
- * member, while older members apply their commands.
+ * A stopped cluster of an early release starts with this version, as a client of etcd sees it.
+ * Calls that need a higher feature level say so until the upgrade is finished. All others work.
  */
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -63,8 +62,9 @@ for (const commit of IS_THOROUGH ? ['637b3d1', '2c618b9'] : ['2c618b9']) {
       });
       for (const node of lab.nodes) node.entry = released.entry;
       await lab.startAll();
-      const [n1, ...others] = lab.nodes as [LabNode, ...LabNode[]];
-      const first = await upgrade(n1);
+      await Promise.all(lab.nodes.map((node) => node.kill('SIGTERM')));
+      const members = await Promise.all(lab.nodes.map(upgrade));
+      const first = members[0]!;
       // The store of the release is empty, and so at revision 0.
       expect(await call(first, 'KV.Range', KEYS)).toMatchObject({ header: { revision: 1 } });
 
@@ -83,12 +83,7 @@ for (const commit of IS_THOROUGH ? ['637b3d1', '2c618b9'] : ['2c618b9']) {
       load.start();
       const watch = await until(() => openWatch(first, 'etcd/last'), { what: 'a watch' });
 
-      const members = [first];
-      await expectUnfinished(first);
-      for (const node of others) {
-        members.push(await upgrade(node));
-        await expectUnfinished(members.at(-1)!);
-      }
+      for (const member of members) await expectUnfinished(member);
       const env = { KVORUM_ENDPOINTS: lab.nodes.map(({ url }) => url).join(',') };
       await until(async () => (await retryingKvorum(['upgrade', '--finish'], { env })).code === 0, {
         what: 'the upgrade is finished',
@@ -114,9 +109,8 @@ for (const commit of IS_THOROUGH ? ['637b3d1', '2c618b9'] : ['2c618b9']) {
   );
 }
 
-/** Restarts a node with this version, and returns its client. */
+/** Starts a node with this version, and returns its client. */
 async function upgrade(node: LabNode): Promise<GrpcClient> {
-  await node.kill('SIGTERM');
   node.entry = ENTRY;
   node.start();
   await node.ready();

@@ -6,17 +6,15 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
-import { history, releasedVersion } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { Cluster } from '../support/processes/node-cluster.ts';
 import { MixedHints } from './mixed-hints.ts';
 
-const RELEASE = '7570615';
-
 test(
   'agents and members of two versions gossip and share a DHT',
-  { ...needs(history(RELEASE)), timeout: 400_000 },
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 400_000 },
   async () => {
-    const released = releasedVersion(RELEASE);
+    const released = releasedVersion(LAST_RELEASE.commit);
     onTestFinished(() => released.remove());
     const older = await builtCommand(released.root);
     const newer = await builtCommand();

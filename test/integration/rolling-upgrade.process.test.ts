@@ -1,5 +1,5 @@
 /**
- * Rolling upgrade from the first release to the built program, under load. Nodes are replaced one
+ * Rolling upgrade from the last release to the built program, under load. Nodes are replaced one
  * at a time, and some go back and forward again. The histories of all clients are checked. The seed
  * is printed, and can be set with `KVORUM_TEST_SEED`.
  */
@@ -17,7 +17,7 @@ import { needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { joinArguments, NodeProcess } from '../support/processes/node-process.ts';
 import { freePorts } from '../support/processes/ports.ts';
-import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
+import { history, LAST_RELEASE, releasedVersion } from '../support/processes/released-version.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from '../support/processes/report.ts';
 import { IS_THOROUGH, TEST_SEED } from '../support/seed.ts';
@@ -29,10 +29,10 @@ const WORKLOADS = ['register', 'put-get', 'increments', 'locks'];
 const RATE = IS_THOROUGH ? 120 : 50;
 
 test(
-  'a cluster of the first release is upgraded node by node under load, and loses nothing',
-  { ...needs(history(FIRST_RELEASE)), timeout: 240_000 },
+  'a cluster of the last release is upgraded node by node under load, and loses nothing',
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 240_000 },
   async () => {
-    const released = releasedVersion(FIRST_RELEASE);
+    const released = releasedVersion(LAST_RELEASE.commit);
     onTestFinished(() => released.remove());
     const built = await builtCommand();
     const seed = TEST_SEED;
@@ -43,11 +43,10 @@ test(
       await lab.dispose();
     });
     const [n1, n2, n3] = lab.nodes as [LabNode, LabNode, LabNode];
-    const run = async (...args: string[]) => {
+    const upgrade = async (...args: string[]) => {
       const endpoints = lab.nodes.map(({ url }) => url).join(',');
-      return await retryingKvorum(args, { env: { KVORUM_ENDPOINTS: endpoints } });
+      return await retryingKvorum(['upgrade', ...args], { env: { KVORUM_ENDPOINTS: endpoints } });
     };
-    const upgrade = async (...args: string[]) => await run('upgrade', ...args);
     /** A started node may not be connected to all members yet, whose versions it reports. */
     const upgradeSays = async (pattern: RegExp, ...args: string[]): Promise<void> => {
       let said = '';
@@ -77,10 +76,10 @@ test(
     });
     load.start();
 
-    // One node at a time. Until the upgrade is finished, the log has no command that the first
+    // One node at a time. Until the upgrade is finished, the log has no command that the last
     // release does not know.
     await restart(n1, built);
-    await upgradeSays(/ERR_FEATURE_LEVEL.*n2 supports feature levels up to 2.*n3 supports/, '--finish');
+    await upgradeSays(/ERR_FEATURE_LEVEL.*n2 supports feature levels up to \d+.*n3 supports/, '--finish');
     expect((await upgrade('--finish')).code).toBe(4);
     await restart(n2, built);
     await upgradeSays(/next: upgrade n3/);
@@ -91,9 +90,6 @@ test(
     await restart(n1, released.entry);
     await restart(n1, built);
 
-    // Shards came with feature level 3.
-    const createSpace = async () => await run('shards', 'create', 'orders');
-    expect((await createSpace()).stderr).toMatch(/ERR_FEATURE_LEVEL.*kvorum upgrade --finish/);
     expect(await upgrade('--finish', '-o', 'json')).toMatchObject({
       code: 0,
       stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":true}\n`,
@@ -102,9 +98,8 @@ test(
       code: 0,
       stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":false}\n`,
     });
-    expect(await createSpace()).toMatchObject({ code: 0 });
 
-    // From now on the first release is refused: by the data of a member, and by the members when it
+    // From now on the last release is refused: by the data of a member, and by the members when it
     // joins.
     await n3.kill('SIGTERM');
     expect(await lastWords(lab, released.entry, n3.args, n3.dataDir)).toMatch(/ERR_DATA_VERSION/);
@@ -117,7 +112,7 @@ test(
     const newcomer = [...join, '--name', 'n4', '--http', `127.0.0.1:${http}`, '--data-dir', path.join(directory, 'n4')];
     expect(await lastWords(lab, released.entry, newcomer, path.join(directory, 'n4'))).toMatch(
       new RegExp(
-        `ERR_WRONG_PROTOCOL.*feature level ${FEATURE_LEVEL}, and n4 supports levels up to 2: start n4 with Kvorum`,
+        `ERR_WRONG_PROTOCOL.*feature level ${FEATURE_LEVEL}, and n4 supports levels up to \\d+: start n4 with Kvorum`,
       ),
     );
 

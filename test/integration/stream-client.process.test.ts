@@ -120,7 +120,7 @@ async function intrude(secret: string, given: Partial<Hello>, key?: PrivateKey):
     address: '',
     http: '',
     pid: 1,
-    protocol: 1,
+    protocol: 5,
     extra: { client: true },
     ...given,
   };

@@ -109,7 +109,6 @@ test(
     await etcd.stop();
     await expectWholeHistory({ title: `upgrade and back, seed ${seed}`, lab, load, client, revisionLog, failures });
     await etcd.expectSameHistory();
-    // The older version leaves the sum of the state behind, and sends digests without one.
     for (const node of lab.nodes)
       expect(node.logTail(Infinity)).not.toMatch(/was marked as|the states? of .* differs?/);
   },

@@ -31,7 +31,7 @@ function errorAfter(phases: readonly Phase[]): number {
     for (const stepMs of [0, lastsMs]) {
       now += stepMs;
       if (cluster === undefined) continue;
-      clock.set({ time: timeWith(state), ...(cluster !== null && { clockMs: timeWith(cluster) }) });
+      clock.set({ time: timeWith(state), ...(cluster !== null && { clockMs: timeWith(cluster) }) } as never);
     }
   }
   return (clock.environment.wallNow() - timeWith(0)) / HOUR;

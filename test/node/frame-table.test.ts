@@ -5,7 +5,7 @@ import type { JoinedNode } from '../../src/node/joined-node.ts';
 import { FRAME, packFrame } from '../../src/node/peers/frame-kinds.ts';
 import { Messenger } from '../../src/node/peers/messenger.ts';
 
-/** Members `v1` to `v4` have that version of the protocol, and `down` is not linked. */
+/** Members `v4` to `v6` have that version of the protocol, and `down` is not linked. */
 function setUp() {
   const sent: string[] = [];
   const timers = new Set<() => void>();
@@ -16,7 +16,7 @@ function setUp() {
         return () => void timers.delete(task);
       },
     },
-    others: () => ['v1', 'v2', 'v3', 'v4', 'down'],
+    others: () => ['v4', 'v5', 'v6', 'down'],
     hello: (id) => (id === 'down' ? undefined : { protocol: 1, extra: { protocols: [1, Number(id[1])] } }),
     leastProtocolOf,
     send: (to) => void sent.push(to),
@@ -24,25 +24,18 @@ function setUp() {
   return { messenger, sent, timers };
 }
 
-test.each([
-  ['stats', ['v2', 'v3', 'v4']],
-  ['digest', ['v2', 'v3', 'v4']],
-  ['shardLoads', ['v3', 'v4']],
-  ['trust', ['v4']],
-  ['hosts', ['v4']],
-  ['vitals', ['v4']],
-] as const)('a frame of the kind %s goes only to the members that know it', (kind, expected) => {
+test('a frame goes only to the linked members whose protocol has its kind', () => {
   const { messenger, sent } = setUp();
-  messenger.askMembers(packFrame(FRAME[kind], []), 100);
-  expect(sent).toEqual(expected);
+  messenger.askMembers(packFrame(FRAME.stats, []), 100);
+  expect(sent).toEqual(['v5', 'v6']);
 });
 
 test('a question ends with the last answer of the asked members, or when its time is over', async () => {
   const { messenger, timers } = setUp();
   const answered = messenger.askMembers(packFrame(FRAME.shardLoads, []), 100);
-  for (const id of ['v1', 'v3', 'v3']) answered.answered(id);
+  for (const id of ['v4', 'v5', 'v5']) answered.answered(id);
   expect(answered.isOpen).toBe(true);
-  answered.answered('v4');
+  answered.answered('v6');
   expect([answered.isOpen, timers.size]).toEqual([false, 0]);
 
   const unanswered = messenger.askMembers(packFrame(FRAME.shardLoads, []), 100);

@@ -87,7 +87,7 @@ export class MemoryNode {
       address: this.address,
       http: '',
       pid: 1,
-      protocol: 1,
+      protocol: 5,
       extra: {},
     });
     this.transport = network.createTransport({

@@ -2,52 +2,30 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import type { NodePlatform } from '../../src/node/joined-node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
-import type { Ready } from '../../src/raft/types.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
 
 const ROUND_TRIP_MS = 20;
 
 let cluster: SimCluster;
-/** Frames that were sent on the channels of Raft and of forwarded calls. */
-let frames = 0;
 const replicas = new Map<string, Replica>();
 
 afterEach(() => cluster.close());
 
 interface Setup extends SimClusterOptions {
   readonly roundTripMs?: number;
-  /** Names of the members that speak the protocol of 0.9.0 when they start. */
-  readonly older?: readonly string[];
 }
 
 /** Returns the leader n1 and its followers. */
-async function start({ roundTripMs = ROUND_TRIP_MS, older, ...options }: Setup = {}): Promise<
-  [SimNode, SimNode, SimNode]
-> {
-  const delayMs = (_from: string, _to: string, traffic: string): number => {
-    if (traffic === 'raft' || traffic === 'client') frames++;
-    return roundTripMs / 2;
-  };
+async function start({ roundTripMs = ROUND_TRIP_MS, ...options }: Setup = {}): Promise<[SimNode, SimNode, SimNode]> {
+  const delayMs = (): number => roundTripMs / 2;
   const platform = ({ name }: SimNode, real: NodePlatform): NodePlatform => ({
-    ...(older?.includes(name) === true ? withProtocol4(real) : real),
+    ...real,
     joined: ({ replica }) => void replicas.set(name, replica),
   });
   cluster = await simCluster({ network: { delayMs }, writeMs: () => 0.1, platform, ...options });
   await cluster.run(cluster.node('n1').node.transferLeadership('n1'));
   await cluster.advance(3000);
   return cluster.nodes as [SimNode, SimNode, SimNode];
-}
-
-function withProtocol4(real: NodePlatform): NodePlatform {
-  return {
-    ...real,
-    createTransport: (options) => {
-      const { handlers } = options;
-      const hello = handlers.hello.bind(handlers);
-      handlers.hello = () => ({ ...hello(), extra: { ...hello().extra, protocols: [1, 4] } });
-      return real.createTransport(options);
-    },
-  };
 }
 
 async function roundTripsOf(call: () => Promise<unknown>): Promise<number> {
@@ -88,61 +66,11 @@ test('a follower of five voters waits for the answer of the leader', async () =>
   expect(await roundTripsOf(put(follower))).toBe(2);
 });
 
-test.each(['n2', 'n3'])('no follower commits by itself while %s runs an earlier release', async (older) => {
-  const [, follower, other] = await start({ older: [older] });
-  expect(await roundTripsOf(put(follower))).toBe(2);
-  if (older !== other.name) return;
-  other.crash();
-  await cluster.advance(3000);
-  expect(await roundTripsOf(put(follower))).toBe(1);
-});
-
-test('watches stay prompt at each stage of a rolling upgrade and of its rollback', async () => {
-  const older = ['n1', 'n2', 'n3'];
-  const nodes = await start({ older });
-  for (const restarted of [...nodes, ...nodes]) {
-    if (older.includes(restarted.name)) older.splice(older.indexOf(restarted.name), 1);
-    else older.push(restarted.name);
-    await cluster.run(restarted.close());
-    await cluster.run(restarted.start());
-    await cluster.advance(3000);
-    const [writer, watcher] = nodes.filter((node) => node !== cluster.leader) as [SimNode, SimNode];
-    const watch = await cluster.run(watcher.node.watch({ key: 'key' }));
-    const event = watch[Symbol.asyncIterator]().next();
-    expect(await roundTripsOf(() => Promise.all([put(writer)(), event]))).toBe(older.length === 0 ? 1 : 2);
-    watch.close();
-  }
-});
-
-test('a member of an earlier release gets no read index that is only vouched for', async () => {
-  let isStalled = false;
-  const writeMs = (name: string): number => (isStalled && name !== 'n1' ? 60_000 : 0.1);
-  const [, follower, older] = await start({ older: ['n3'], writeMs });
-  cluster.partition(['n1', 'n2'], ['n3']);
-  await cluster.advance(20_000);
-  isStalled = true;
-  const written = put(follower)().catch((error: unknown) => error);
-  await cluster.advance(2 * ROUND_TRIP_MS);
-  const sent = vi.spyOn(replicas.get('n1')!.core, 'ready');
-  const received = vi.spyOn(replicas.get('n3')!.core, 'step');
-  cluster.heal();
-  const read = older.node.get('key', { timeoutMs: 20_000 }).catch((error: unknown) => error);
-  await cluster.run(Promise.all([written, read]));
-  const vouched = expect.objectContaining({ type: 'ReadIndexResponse', isVouched: true }) as unknown;
-  expect(sent.mock.results.flatMap(({ value }) => (value as Ready).messages)).toContainEqual(vouched);
-  expect(received.mock.calls.flat()).not.toContainEqual(vouched);
-});
-
 test('members without distance send no further frames', async () => {
-  const framesOfPuts = async (setup: Setup): Promise<number> => {
-    const [, follower] = await start({ roundTripMs: 0.4, ...setup });
-    frames = 0;
-    for (let i = 0; i < 100; i++) await cluster.run(put(follower)());
-    return frames;
-  };
-  const before = await framesOfPuts({ older: ['n3'] });
-  cluster.close();
-  expect(await framesOfPuts({})).toBeLessThan(before + 10);
+  const [, follower] = await start({ roundTripMs: 0.4 });
+  const places = vi.spyOn(replicas.get(follower.name)!, 'placesFrame');
+  for (let i = 0; i < 100; i++) await cluster.run(put(follower)());
+  expect(places).not.toHaveBeenCalled();
 });
 
 test('a follower whose state is damaged passes on the answer of the leader', async () => {
@@ -209,16 +137,6 @@ test('a read that has timed out causes no further heartbeats', async () => {
   await cluster.advance(300);
   expect(core.status().round - round).toBeLessThan(5);
   await cluster.run(written);
-});
-
-test('with the default network, the leader has applied each write that a follower acknowledges', async () => {
-  cluster = await simCluster();
-  await cluster.advance(3000);
-  const follower = cluster.nodes.find((node) => node !== cluster.leader)!;
-  for (let i = 0; i < 20; i++) {
-    const { revision } = await cluster.run(put(follower)());
-    expect(cluster.leader!.node.head().revision).toBe(revision);
-  }
 });
 
 test('a follower with a stalled disk passes on the answer of the leader', async () => {

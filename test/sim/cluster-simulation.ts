@@ -7,7 +7,6 @@
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { WorldEvent } from '../support/invariants/world.ts';
-import { createRaft } from '../../src/raft/raft.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
@@ -133,7 +132,7 @@ export class ClusterSimulation {
         // Each start has another heap, so leaders change the limit. The workloads stay far below
         // it.
         const heapBytes = (128 + ((plan.seed + node.starts + Number(node.name.slice(1))) % 3)) * 2 ** 20;
-        const sliced = { ...platform, createCore: createRaft, slicing: plan.slicing, heapBytes };
+        const sliced = { ...platform, slicing: plan.slicing, heapBytes };
         return this.#observer.platform(node, this.#upgrade.platform(node, sliced, this.#cluster.now));
       },
       ended: (node) => {

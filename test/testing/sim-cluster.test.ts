@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
-import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
+import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
 
 async function text(cluster: SimCluster, name: string, key: string): Promise<string | null> {
   const { entry } = await cluster.run(cluster.node(name).call((node) => node.get(key)));
@@ -12,39 +12,7 @@ function put(cluster: SimCluster, name: string, key: string, value: string): Pro
   return cluster.run(cluster.node(name).call((node) => node.put(key, value)));
 }
 
-/** Returns the names of the first leader, and of its successor after a crash. */
-async function firstLeaders(options: SimClusterOptions): Promise<(string | undefined)[]> {
-  const cluster = await simCluster(options);
-  await cluster.run(cluster.client().put('a', 'b'));
-  const first = cluster.leader!;
-  first.crash();
-  await cluster.advance('8s');
-  const names = [first.name, cluster.leader?.name];
-  cluster.close();
-  return names;
-}
-
 describe('a simulated cluster', () => {
-  // Tests of users name these nodes.
-  test.for([
-    [2, 'n2', 'n3'],
-    [7, 'n3', 'n1'],
-    [17, 'n1', 'n2'],
-    [42, 'n2', 'n1'],
-  ] as const)('with the seed %i elects %s and then %s, as 0.9.0 does', async ([seed, first, successor]) => {
-    expect(await firstLeaders({ seed })).toEqual([first, successor]);
-  });
-
-  test.for([
-    [7, 'n3', 'n1'],
-    [24, 'n3', 'n2'],
-  ] as const)(
-    'with the seed %i and short delays elects %s and then %s, as 0.9.0 does',
-    async ([seed, first, successor]) => {
-      expect(await firstLeaders({ seed, network: { delayMs: () => 0.3 } })).toEqual([first, successor]);
-    },
-  );
-
   test('serves from every node, and keeps acknowledged writes when all crash', async () => {
     const cluster = await simCluster({ seed: 1 });
     const { revision } = await put(cluster, 'n1', 'a', '1');

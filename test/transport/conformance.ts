@@ -93,7 +93,7 @@ export function testNode(
     address: '',
     http: '',
     pid: 1,
-    protocol: 1,
+    protocol: 5,
     extra: {},
   };
   const node: Omit<TestNode, 'transport'> & { transport?: Transport } = {

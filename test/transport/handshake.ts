@@ -3,7 +3,7 @@ import { Handshake, decodeControl, encodeControl } from '../../src/transport/han
 import type { HandshakeOptions, HandshakeOutcome, HandshakeStep } from '../../src/transport/handshake/handshake.ts';
 import { createJoinToken, parseJoinToken } from '../../src/transport/handshake/join-token.ts';
 import type { NewJoinToken } from '../../src/transport/handshake/join-token.ts';
-import { PROTOCOL_VERSION } from '../../src/transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../src/transport/handshake/protocol-range.ts';
 import type { Hello, JoinToken } from '../../src/transport/types.ts';
 
 export const SECRET = 'correct horse battery';
@@ -20,7 +20,7 @@ export function hello(name: string, id: string): Hello {
     address: `${name}:1`,
     http: '',
     pid: 1,
-    protocol: 1,
+    protocol: 5,
     extra: {},
   };
 }
@@ -85,5 +85,5 @@ export function memberHello(name: 'd' | 'l'): Hello {
 
 /** Hello of a peer of this release that no cluster knows. */
 export function strangerHello(address: string, extra: Hello['extra'] = {}): Hello {
-  return { ...hello('x', '77'), peerId: 'zz77', address, protocol: PROTOCOL_VERSION, extra };
+  return { ...hello('x', '77'), peerId: 'zz77', address, protocol: PROTOCOL_RANGE[0], extra };
 }

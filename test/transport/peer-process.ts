@@ -28,7 +28,7 @@ transport = await createLibp2pTransport({
       address: transport?.address ?? '',
       http: '',
       pid: process.pid,
-      protocol: 1,
+      protocol: 5,
       extra: {},
     }),
     admit: () => ({ ok: true }),

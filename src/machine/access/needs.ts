@@ -36,7 +36,7 @@ export function needsOfLease({ principal }: Pick<Lease, 'principal'>, caller: st
 
 /**
  * Only a principal of the policy may create a lease. The node that proposes the command checks
- * this, and replicas do not: those of earlier versions would apply the command all the same.
+ * this, and replicas do not: a stored log with such a command must replay to the same state.
  */
 export function needsOfGrant({ type }: Operation, policy: AccessPolicy | undefined, caller: string): readonly Need[] {
   if ((type !== 'leaseGrant' && type !== 'leaseGrantAs') || policy === undefined) return NOTHING;

@@ -4,7 +4,6 @@
  */
 import type { Hello, PeerCredential, AdmissionResult } from '../../transport/types.ts';
 import { refusal } from '../membership/admission-rules.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
 import type { JoinClient } from '../membership/join-client.ts';
 import { isClient } from '../peers/hello-fields.ts';
 
@@ -20,8 +19,6 @@ export function judgePeer(
   hello: Hello,
   credential: PeerCredential,
 ): AdmissionResult {
-  const protocol = checkProtocol(hello);
-  if (protocol !== null) return protocol;
   if (isClient(hello)) return refusal('ERR_FORBIDDEN', 'an agent serves no callers: call a member');
   if (clusterId === null) return joining?.judge(hello) ?? { ok: true };
   // The joining node's token may be valid. It goes on to ask the other nodes.

@@ -6,7 +6,7 @@
 import type { MemberInfo } from '../../api/members.ts';
 import { bootEpochOf, type Member } from '../../gossip/index.ts';
 
-type ProcessFacts = Required<Pick<MemberInfo, 'pid' | 'version' | 'featureLevel' | 'protocols'>>;
+type ProcessFacts = Pick<MemberInfo, 'pid' | 'version' | 'featureLevel' | 'protocols'>;
 
 const UNKNOWN: ProcessFacts = { pid: null, version: null, featureLevel: null, protocols: null };
 /** New agents in one request: an answer of about 32 KiB. */
@@ -37,9 +37,9 @@ export class AgentProcesses {
     return [...again, ...fresh.keys()].slice(0, MAX_ASKED);
   }
 
-  /** Takes the agents in the answer of a member. Older members answer with all agents. */
+  /** Takes the agents in the answer of a member. */
   add(agents: readonly MemberInfo[]): void {
-    for (const { id, incarnation, pid, version = null, featureLevel = null, protocols = null } of agents) {
+    for (const { id, incarnation, pid, version, featureLevel, protocols } of agents) {
       const facts = { pid, version, featureLevel, protocols };
       this.#answers.delete(id);
       this.#answers.set(id, { bootEpoch: bootEpochOf(incarnation ?? 0), facts });

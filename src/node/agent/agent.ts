@@ -33,7 +33,6 @@ import type { RemoteNode } from '../remote/remote-node.ts';
 import { namesAddedBy } from '../types/registry.ts';
 import { loadTolerated, stageTolerated } from '../records/stop-mark.ts';
 import type { NodeServer } from '../types/server.ts';
-import { isFirstRelease } from '../types/versions.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../../api/kvorum-node.ts';
 import { judgePeer, type AgentMembership } from './agent-admission.ts';
 import { BriefingCache } from './briefing-cache.ts';
@@ -433,9 +432,8 @@ export class Agent extends MemberCalls implements KvorumNode {
     if (event.type === 'up' && isOfOtherCluster(peer.hello, clusterId)) {
       dropForeignPeer(this.#runtime.transport, peer.id, peer.hello, clusterId);
     } else if (event.type === 'up') {
-      // This member gives agents the agent key, so the secret is not needed any more.
-      const wouldGiveKey = !isAgent(peer.hello) && !isFirstRelease(peer.hello);
-      if (this.#joined !== null && wouldGiveKey && this.#runtime.credentials.forgetSecret()) this.#commitLater();
+      if (this.#joined !== null && !isAgent(peer.hello) && this.#runtime.credentials.forgetSecret())
+        this.#commitLater();
       if (this.#joined !== null && !isAgent(peer.hello)) this.#upstream.up(peer);
       if (!isAgent(peer.hello)) this.#joined?.briefing.refresh();
       this.#runtime.links.up(peer);

@@ -27,8 +27,7 @@ interface KeptRules {
   /** Revision of the member that told them. A member with a lower revision lags. */
   readonly revision: number;
   readonly policyRevision: number;
-  /** Null: only members of a release without briefings have answered. */
-  readonly policy: string | null;
+  readonly policy: string;
 }
 
 export interface BriefingCacheOptions extends Pick<NodeContext, 'env' | 'store' | 'staged' | 'logger'> {
@@ -42,8 +41,6 @@ export class BriefingCache implements AgentRules {
   readonly #options: BriefingCacheOptions;
   /** Members that owe an answer. A frozen member is asked only once. */
   readonly #asked = new WeakSet<RemoteNode>();
-  /** Members of a release without briefings. */
-  readonly #older = new WeakSet<RemoteNode>();
   /** Wakes the calls that wait for the first briefing. */
   readonly #waiters = new Set<() => void>();
   #kept: KeptRules | undefined;
@@ -57,7 +54,9 @@ export class BriefingCache implements AgentRules {
 
   constructor(options: BriefingCacheOptions) {
     this.#options = options;
-    this.#kept = options.store.node.get(RECORD) as KeptRules | undefined;
+    const stored = options.store.node.get(RECORD) as KeptRules | { readonly policy: null } | undefined;
+    // An agent of 0.10.0 or before has stored null if no member could tell it the rules.
+    this.#kept = stored?.policy === null ? undefined : stored;
     this.#rules = rulesIn(this.#kept);
   }
 
@@ -144,13 +143,6 @@ export class BriefingCache implements AgentRules {
     try {
       const briefing = await member.ask<Briefing>(METHOD.briefing, [this.#kept?.policyRevision ?? -1]);
       if (this.#stop !== null) this.#take(briefing, sentMs);
-    } catch (error) {
-      // A member of an earlier release does not know the method.
-      if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT') || this.#stop === null) throw error;
-      this.#older.add(member);
-      // If all members are such, none would tell of a policy that is enforced later.
-      const isInDoubt = this.isUnrestricted && this.#options.members().every((each) => this.#older.has(each));
-      if (this.#kept === undefined || isInDoubt) this.#keep({ revision: 0, policyRevision: -1, policy: null });
     } finally {
       this.#asked.delete(member);
     }
@@ -180,6 +172,5 @@ export class BriefingCache implements AgentRules {
 }
 
 function rulesIn(kept: KeptRules | undefined): AccessRules | null {
-  const policy = kept?.policy ?? null;
-  return policy === null ? null : new AccessRules({ policy: JSON.parse(policy) as AccessPolicy, revoked: {} });
+  return kept === undefined ? null : new AccessRules({ policy: JSON.parse(kept.policy) as AccessPolicy, revoked: {} });
 }

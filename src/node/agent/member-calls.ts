@@ -4,7 +4,7 @@
  * follow from the call table.
  */
 import { txnUploadMs, uploadMs } from '../../api/call-timing.ts';
-import { addCalls, makeCall, type TableCalls } from '../../api/call-table.ts';
+import { addCalls, type TableCalls } from '../../api/call-table.ts';
 import { MAX_WAIT_MS } from '../../api/limits.ts';
 import type { LeaseAnswer, TxnAnswer, TxnRequest, Watch, WatchOptions } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
@@ -138,7 +138,7 @@ export abstract class MemberCalls {
   }
 
   async #byRow<T>(call: PendingCall, action: (node: RemoteNode) => Promise<T>): Promise<T> {
-    const { group, method, spec, args } = call;
+    const { spec, args } = call;
     const options = args[spec.takes.length] as ForwardedOptions | undefined;
     const repetition = repetitionOf(call, options);
     // A lease for a key may have the keys of others.
@@ -147,22 +147,7 @@ export abstract class MemberCalls {
       const revoke = (lease: T): void => void this.leases.revoke((lease as LeaseAnswer).id).catch(() => undefined);
       return await this.#timed(options, repetition, action, revoke);
     }
-    const signal = options?.signal;
-    if (repetition === null || spec.kind !== 'waits' || signal === undefined) {
-      return await this.#timed(options, repetition, action);
-    }
-    // A caller that hangs up with its grant must not abort the attempt that has lost: a member of
-    // 0.3.0 would release the lock.
-    signal.throwIfAborted();
-    const untilAnswer = new AbortController();
-    const abort = (): void => untilAnswer.abort(signal.reason);
-    signal.addEventListener('abort', abort);
-    const given = args.with(spec.takes.length, { ...options, signal: untilAnswer.signal });
-    try {
-      return await this.#timed(options, repetition, (node) => makeCall(node, group, method, given) as Promise<T>);
-    } finally {
-      signal.removeEventListener('abort', abort);
-    }
+    return await this.#timed(options, repetition, action);
   }
 
   async #timed<T>(

@@ -3,7 +3,7 @@
  * and none beyond the quota or the heap. Writes drop such versions too, but a store may get none.
  *
  * The replicated state has no such limit: every member applies the `compact` commands of its
- * leader. So members of older versions understand them.
+ * leader.
  *
  * A revision can only be compacted as a whole. So the limit would drop a deletion of a million keys
  * at once, before anybody can undo it: see UNDO_MS.

@@ -3,9 +3,6 @@ import { isReplaced, type CredentialEnd, type LastUse } from '../../base/credent
 import { each, fail, names, secondsOf, warn, type Check } from './problems.ts';
 import type { MemberVitals, Vital } from './vitals.ts';
 
-/** Warning time for a node of an earlier release, which does not tell the lifetime. */
-const CERTIFICATE_DAYS = 21;
-
 /** Name, remedy and heading in the manual for each kind but the node's own certificate. */
 const KINDS: Readonly<Record<string, readonly [what: string, remedy: string, section: string]>> = {
   authority: ['the authority', 'replace it, and the certificates that it has signed', 'Changing the CA'],
@@ -25,7 +22,7 @@ export const checkCertificates: Check = (facts) =>
     (node) => {
       const days = (node.metrics!.max('kvorum_tls_not_after_seconds')! - secondsOf(node, facts)) / 86_400;
       const warnAfter = node.metrics!.max('kvorum_credential_warn_after_seconds', 'kind="certificate"');
-      if (warnAfter === null ? days >= CERTIFICATE_DAYS : secondsOf(node, facts) < warnAfter) return null;
+      if (warnAfter === null || secondsOf(node, facts) < warnAfter) return null;
       const message = `the certificate ${endOf(days * 86_400)}`;
       const help = 'run `kvorum init` and install its files, or replace the file of --tls-cert; no restart is needed';
       return (days < 0 ? fail : warn)(message, help, 'KvorumCertificateExpires');

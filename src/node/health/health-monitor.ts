@@ -9,7 +9,6 @@ import type { Finding } from '../../api/findings.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { LastBackup } from '../backup/last-backup.ts';
-import { FRAME } from '../peers/frame-kinds.ts';
 import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
 import type { MemberPart } from '../types/member-part.ts';
@@ -123,7 +122,7 @@ export class HealthMonitor implements MemberPart {
       ({ name, role, health }) =>
         nodes.every((node) => node.name !== name) && (role !== 'voter' || health !== 'unreachable'),
     );
-    const help = 'a member that is slow, or of an earlier release, sends no report: run `kvorum doctor`';
+    const help = 'a member that is slow sends no report: run `kvorum doctor`';
     return [
       ...judge({
         cluster,
@@ -148,7 +147,7 @@ export class HealthMonitor implements MemberPart {
 
   #linked(): NodeId[] {
     const { messenger } = this.#options;
-    return this.#isStopped ? [] : messenger.others().filter((id) => messenger.canSend(id, FRAME.vitals));
+    return this.#isStopped ? [] : messenger.others().filter((id) => messenger.isLinked(id));
   }
 
   async #report(to: readonly NodeId[], sentMs: number | null): Promise<void> {
@@ -159,7 +158,7 @@ export class HealthMonitor implements MemberPart {
 
   #send(to: readonly NodeId[], message: VitalsMessage): void {
     const parts = encodeVitals(message);
-    // A peer may have come back as an earlier release while the vitals were read.
+    // A member may have left, or this node may have stopped, while the vitals were read.
     const linked = this.#linked();
     for (const id of to) if (linked.includes(id)) this.#options.messenger.send(id, parts);
   }

@@ -196,15 +196,12 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
       ? fail('its log is damaged', adviceToReplace(name, cluster, manual), 'KvorumLogDamaged')
       : null;
   const state = (node: MemberVitals): Problem | null => {
-    // A member of an earlier release has no mark, and does not repair itself.
-    const untrusted = node.metrics?.max('kvorum_replica_untrusted') ?? null;
     const stall = stallOf(node);
     if (stall !== null && awaitsRepair(node)) {
       const help = `it repairs itself while a healthy member runs; if this lasts, ${damaged}`;
-      const advice = untrusted === null ? adviceToReplace(node.name, cluster, manual) : help;
-      return fail(STALL_REASONS[stall], advice, 'KvorumRepairOverdue');
+      return fail(STALL_REASONS[stall], help, 'KvorumRepairOverdue');
     }
-    if (untrusted === 1) {
+    if (node.metrics?.max('kvorum_replica_untrusted') === 1) {
       const message =
         'its state is damaged, and no member can repair it: it serves only the records that it can verify';
       const help = `start a healthy member, and it repairs itself; if there is none, ${damaged}`;

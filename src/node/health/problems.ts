@@ -3,7 +3,7 @@ import type { Finding } from '../../api/findings.ts';
 import type { Sickness } from '../../api/sicknesses.ts';
 import type { MemberVitals } from './vitals.ts';
 
-/** Member as one node sees it. The first release reports neither version nor feature level. */
+/** Member as one node sees it. */
 export interface MemberView {
   readonly name: string;
   readonly role: string;

@@ -24,13 +24,11 @@ function speed({ metrics }: MemberVitals): Problem | null {
     const message = `the disk has not finished a write for ${Math.floor(pending)} s`;
     return fail(message, 'look for errors of the disk: `dmesg`', 'KvorumSlowDisk');
   }
-  const usual = metrics?.max('kvorum_store_usual_sync_seconds') ?? null;
-  // An earlier release reports only its last sync.
-  const seconds = usual ?? metrics?.max('kvorum_store_last_sync_seconds') ?? 0;
+  const seconds = metrics?.max('kvorum_store_usual_sync_seconds') ?? 0;
   if (seconds <= SLOW_SYNC_SECONDS) return null;
   // A process that stands still sees each sync end late. The check `hosts` names the real cause.
   if (metrics?.max('kvorum_replica_sick', '"processor"') === 1) return null;
-  const message = `${usual === null ? 'the last sync took' : 'a sync takes'} ${Math.round(seconds * 1000)} ms`;
+  const message = `a sync takes ${Math.round(seconds * 1000)} ms`;
   return warn(message, 'use a local SSD for the data directory', 'KvorumSlowDisk');
 }
 
@@ -53,12 +51,10 @@ function medium({ metrics }: MemberVitals): Problem | null {
 export const checkQuota: Check = (facts) => {
   const { nodes } = facts;
   const measured = nodes.filter(({ metrics }) => (metrics?.max('kvorum_kv_quota_bytes') ?? null) !== null);
-  // An earlier release does not tell its live bytes from its history.
-  const exact = measured.filter(({ metrics }) => metrics!.max('kvorum_kv_live_bytes') !== null);
-  const metrics = newestOf(exact.length > 0 ? exact : measured);
+  const metrics = newestOf(measured);
   const quota = metrics?.max('kvorum_kv_quota_bytes') ?? null;
   if (quota === null) return null;
-  const bytes = metrics?.max('kvorum_kv_live_bytes') ?? metrics?.max('kvorum_kv_bytes') ?? 0;
+  const bytes = metrics?.max('kvorum_kv_live_bytes') ?? 0;
   const part = quota === 0 ? 0 : bytes / quota;
   const ofHeap = heapPart(nodes);
   const isHeapNearer = ofHeap > part;
@@ -72,7 +68,7 @@ export const checkQuota: Check = (facts) => {
   return `the store is below 80 % of its quota${isHeapNearer && ofHeap >= 0.01 ? `, and has ${percent(ofHeap)} of the keys that fit into memory` : ''}`;
 };
 
-/** The leader sets the limit, so its report counts. A member of an earlier release has none. */
+/** The leader sets the limit, so its report counts. */
 function adviceForHeap({ cluster, nodes }: Facts): string {
   const vital = 'kvorum_state_limiting_heap_bytes';
   const reporting = nodes.filter(({ metrics }) => (metrics?.max(vital) ?? null) !== null);

@@ -12,7 +12,7 @@ export type VitalsMessage =
       readonly wallMs: number;
       /** Samples in the text format of Prometheus. */
       readonly text: string;
-      /** See `MemberVitals`. Earlier releases neither send nor read it. */
+      /** See `MemberVitals`. */
       readonly unreached: readonly string[];
     };
 
@@ -25,7 +25,7 @@ export function encodeVitals(message: VitalsMessage): Uint8Array[] {
 
 /** Throws ERR_INVALID_ARGUMENT for a malformed message. */
 export function decodeVitals(bytes: Uint8Array): VitalsMessage {
-  const [kind, sentMs, wallMs, text, unreached = []] = unpackBody(bytes, 'vitals');
+  const [kind, sentMs, wallMs, text, unreached] = unpackBody(bytes, 'vitals');
   if (kind === ASK && isTime(sentMs)) return { type: 'ask', sentMs };
   const isReport = kind === REPORT && isNames(unreached);
   if (isReport && (sentMs === null || isTime(sentMs)) && isTime(wallMs) && typeof text === 'string')

@@ -16,7 +16,6 @@ const VITALS = [
   'kvorum_disk_in_memory',
   'kvorum_disk_size_bytes',
   'kvorum_http_open_to_anonymous',
-  'kvorum_kv_bytes',
   'kvorum_kv_live_bytes',
   'kvorum_kv_quota_bytes',
   'kvorum_last_backup_seconds',
@@ -38,7 +37,6 @@ const VITALS = [
   'kvorum_state_heap_bytes',
   'kvorum_state_heap_limit_bytes',
   'kvorum_state_limiting_heap_bytes',
-  'kvorum_store_last_sync_seconds',
   'kvorum_store_pending_write_seconds',
   'kvorum_store_usual_sync_seconds',
   'kvorum_table_used_ratio',
@@ -50,7 +48,7 @@ export type Vital = (typeof VITALS)[number];
 
 export interface MemberVitals {
   readonly name: string;
-  /** Null if the member did not send them. A member of an earlier release lacks some. */
+  /** Null if the member did not send them. */
   readonly metrics: Metrics<Vital> | null;
   /** Lead of the member's clock over that of the judge, in seconds; null if unknown. */
   readonly clockOffset: number | null;

@@ -46,22 +46,14 @@ export class Credentials {
     if (secret === null) return;
     const given = textsOf(secret());
     this.#use(given);
-    const removed = given.flatMap(surplusOf);
-    if (removed.length > 0) {
-      this.#log(
-        'warn',
-        { removed },
-        'the secret has characters that do not count: remove them once no node of version 0.1 is left',
-      );
-    }
     if (given.some(lacksListMark)) {
       this.#log('warn', {}, 'the secret has several lines, and counts as one: a list has a first line of its own');
     }
   }
 
   /**
-   * The secret for a joining node, as it was given: version 0.1 needs that form. Null: there is
-   * none yet.
+   * The secret for a joining node; null if there is none yet. It is sent as it was given, because
+   * the receiver cleans it, and a second cleaning could remove another pair of quotes.
    */
   get secret(): string | null {
     const credential = this.#current();
@@ -160,14 +152,12 @@ export class Credentials {
   }
 
   /**
-   * Replaces the secret, which a member of the first release has given to this agent, by the agent
-   * key. Returns true if there was one. This process continues with the secret until it ends,
-   * because there may be more such members.
+   * Replaces the secret, which an agent of 0.1.0 has stored, by the agent key. Returns true if
+   * there was one.
    */
   forgetSecret(): boolean {
     const secret = loadSecret(this.#store);
     if (secret === null) return false;
-    this.#credential ??= secretCredential(secret);
     stageAgentKey(this.#store, agentKeyOf(secretCredential(secret).secret));
     return true;
   }
@@ -192,8 +182,6 @@ export class Credentials {
       // former keys, and a wrong one does not lock it out.
       const keys = [...new Set([...update.agentKeys, ...stored])];
       stageAgentKey(this.#store, keys.slice(0, MAX_AGENT_KEYS).join('\n'));
-      // That of a secret which this agent had from a member of the first release.
-      this.#credential = null;
     }
     this.#log('info', {}, 'received the new secret of the cluster');
     this.#notify();
@@ -217,10 +205,4 @@ function isSameSet(one: readonly string[], other: readonly string[]): boolean {
 
 function isSame(one: readonly string[], other: readonly string[] | null): boolean {
   return one.length === other?.length && one.every((text, index) => text === other[index]);
-}
-
-/** Characters around a secret that nodes of version 0.1 treat as part of it. */
-function surplusOf(secret: string): readonly string[] {
-  const { text, removed } = cleanText(secret);
-  return text.includes('\uFFFD') ? [...removed, 'bytes that are not UTF-8'] : removed;
 }

@@ -24,7 +24,7 @@ const REFUSED = 'identity/refused';
 
 /** Stages this start. Returns it after the earlier ones. */
 export function stageStart(store: Store, bootEpoch: number, id: string): readonly Start[] {
-  const before = parseStarts(store.node.get(STARTS)) ?? [];
+  const before = parseStarts(store.node.get(STARTS));
   // A copy that is restarted again and again must not forget where it differs from the member.
   const keepsId = store.node.get(REFUSED) === true && before.length > 0;
   const starts = keepsId ? before : [...before, [bootEpoch, id] as const].slice(-MAX_STARTS);
@@ -38,10 +38,8 @@ export function stageRefusal(store: Store): void {
   store.node.set(REFUSED, true);
 }
 
-/**
- * Starts in the Hello of a member, in order. Null: a node of the first release does not send them.
- */
-export function startsOf(hello: Hello): readonly Start[] | null {
+/** Starts in the Hello of a member, in order. */
+export function startsOf(hello: Hello): readonly Start[] {
   return parseStarts(hello.extra['starts']);
 }
 
@@ -60,7 +58,6 @@ export function isStartId(value: unknown): value is string {
   return typeof value === 'string' && value.length <= MAX_ID_LENGTH;
 }
 
-function parseStarts(value: unknown): readonly Start[] | null {
-  if (!Array.isArray(value) || value.length === 0 || value.length > MAX_STARTS) return null;
-  return value.every(isStart) ? value : null;
+function parseStarts(value: unknown): readonly Start[] {
+  return Array.isArray(value) && value.length <= MAX_STARTS && value.every(isStart) ? value : [];
 }

@@ -246,7 +246,7 @@ export class InspectApi implements Inspection {
     const reported = exchange.of(id);
     if (reported === null) return null;
     const { startedMs, appliedIndex, roundTripMs, isFresh } = reported;
-    const status = isFresh && reported.status !== null ? this.#named(reported.status) : null;
+    const status = isFresh ? this.#named(reported.status) : null;
     return {
       name,
       id,

@@ -1,7 +1,4 @@
-/**
- * Messages by which members exchange the loads of shards. They need version 3 of the protocol
- * between peers, because an older node closes the link for an unknown frame.
- */
+/** Messages by which members exchange the loads of shards. */
 import { isCount } from '../../base/count.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 

@@ -16,17 +16,16 @@ export interface ReportedStatus {
   /** Writes and reads that wait for an answer, and committed entries that are not applied yet. */
   readonly queues: { readonly writes: number; readonly reads: number; readonly entries: number };
   readonly unhealthy: UnhealthyMembers;
-  /** Absent from a member of an earlier release. */
-  readonly requests?: readonly RequestRate[];
-  /** Unhealthy members to which this one has a link. Absent from a member of an earlier release. */
-  readonly stillLinked?: readonly NodeId[];
+  readonly requests: readonly RequestRate[];
+  /** Unhealthy members to which this one has a link. */
+  readonly stillLinked: readonly NodeId[];
 }
 
 /**
  * Returns whether the reporting member can reach `id`. A suspicion alone does not rule that out,
  * because gossip also spreads the suspicions of a node that lacks its own link to `id`.
  */
-export function isReachable({ unhealthy, stillLinked = [] }: ReportedStatus, id: NodeId): boolean {
+export function isReachable({ unhealthy, stillLinked }: ReportedStatus, id: NodeId): boolean {
   return !unhealthy.has(id) || (unhealthy.get(id) === 'suspect' && stillLinked.includes(id));
 }
 

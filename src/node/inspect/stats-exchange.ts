@@ -6,7 +6,6 @@
 import type { NodeId } from '../../raft/types.ts';
 import type { Messenger, Question } from '../peers/messenger.ts';
 import type { Environment } from '../platform/env.ts';
-import { FRAME } from '../peers/frame-kinds.ts';
 import { isReachable, type ReportedStatus } from './member-status.ts';
 import { createSeries, type NodeStats } from './node-stats.ts';
 import { decodeStats, encodeStats, type StatsMessage } from './stats-frames.ts';
@@ -42,7 +41,7 @@ export interface Reported extends ReturnType<typeof createSeries> {
   readonly appliedIndex: number;
   readonly roundTripMs: number | null;
   readonly leaderSinceMs: number | null;
-  readonly status: ReportedStatus | null;
+  readonly status: ReportedStatus;
   readonly isFresh: boolean;
 }
 
@@ -116,26 +115,22 @@ export class StatsExchange {
 
   /**
    * Returns whether two other members are linked; null until one of them reports with the members
-   * of log index `index`. Members of an earlier release may not tell, and then count as linked.
+   * of log index `index`. If neither is linked to this node, they count as linked.
    */
   areLinked(a: NodeId, b: NodeId, index: number): boolean | null {
-    const tellers = [a, b].filter((id) => this.#speaks(id) && this.of(id)?.status !== null);
+    const tellers = [a, b].filter((id) => this.#options.messenger.isLinked(id));
     const verdicts = tellers.flatMap((id) => {
       const report = this.of(id);
       if (report === null || !report.isFresh || report.appliedIndex < index) return [];
-      return [!report.status!.unhealthy.has(id === a ? b : a)];
+      return [!report.status.unhealthy.has(id === a ? b : a)];
     });
     return tellers.length === 0 || (verdicts.length === 0 ? null : verdicts.includes(true));
   }
 
-  /**
-   * Returns whether another member can reach `id`; null until that member reports. False if it is
-   * of an earlier release that does not tell.
-   */
+  /** Returns whether another member can reach `id`; null until that member reports. */
   reaches(member: NodeId, id: NodeId): boolean | null {
     const report = this.of(member);
-    if (report?.isFresh === true) return report.status !== null && isReachable(report.status, id);
-    return this.#options.messenger.isLinked(member) && !this.#speaks(member) ? false : null;
+    return report?.isFresh === true ? isReachable(report.status, id) : null;
   }
 
   /** Throws for a malformed frame. */
@@ -213,12 +208,9 @@ export class StatsExchange {
     if (minute !== null) minutes.push(minute, endMs);
     const reported = { startedMs, appliedIndex, roundTripMs, leaderSinceMs, status };
     this.#reports.set(from, { seconds, minutes, ...reported, atMs, hasGap });
-    const isComplete = this.#options.messenger.others().every((id) => this.#reports.has(id) || !this.#speaks(id));
+    const { messenger } = this.#options;
+    const isComplete = messenger.others().every((id) => this.#reports.has(id) || !messenger.isLinked(id));
     if (isComplete) this.#firstReports?.end();
-  }
-
-  #speaks(id: NodeId): boolean {
-    return this.#options.messenger.canSend(id, FRAME.stats);
   }
 
   #send(to: NodeId, message: StatsMessage): void {

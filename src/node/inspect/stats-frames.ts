@@ -1,7 +1,4 @@
-/**
- * Messages by which members exchange their load. They need version 2 of the protocol between peers,
- * because an older node closes the link for an unknown frame.
- */
+/** Messages by which members exchange their load. */
 import { isCount } from '../../base/count.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import { STATS_COLUMNS } from '../../api/inspect.ts';
@@ -33,8 +30,7 @@ export type StatsMessage =
       readonly second: Row | null;
       readonly minute: Row | null;
       readonly all: MemberSeries | null;
-      /** Null from a member of an older version. */
-      readonly status: ReportedStatus | null;
+      readonly status: ReportedStatus;
     }
   /** Measures the round trip. The receiver returns `sentMs` in a `pong`. */
   | { readonly type: 'ping' | 'pong'; readonly sentMs: number };
@@ -47,7 +43,7 @@ export function encodeStats(message: StatsMessage): Uint8Array[] {
   if (message.type !== 'report') return packFrame(FRAME.stats, [type, message.sentMs]);
   const { endMs, startedMs, appliedIndex, roundTripMs, leaderSinceMs, second, minute, all } = message;
   const series = all === null ? null : [all.seconds, all.minutes, all.minutesEndMs];
-  const status = message.status === null ? null : encodeStatus(message.status);
+  const status = encodeStatus(message.status);
   const fields = [endMs, startedMs, appliedIndex, roundTripMs, leaderSinceMs, second, minute, series, status];
   return packFrame(FRAME.stats, [type, ...fields]);
 }
@@ -76,7 +72,7 @@ export function decodeStats(bytes: Uint8Array): StatsMessage {
         second: second === null ? null : rowOf(second),
         minute: minute === null ? null : rowOf(minute),
         all: all === null ? null : seriesOf(all),
-        status: status === null || status === undefined ? null : statusOf(status),
+        status: statusOf(status),
       };
     }
   }
@@ -84,21 +80,11 @@ export function decodeStats(bytes: Uint8Array): StatsMessage {
 
 const HEALTH = ['suspect', 'unreachable'] as const;
 
-function encodeStatus({
-  leader,
-  term,
-  disk,
-  queues,
-  unhealthy,
-  requests,
-  stillLinked = [],
-}: ReportedStatus): unknown[] {
+function encodeStatus({ leader, term, disk, queues, unhealthy, requests, stillLinked }: ReportedStatus): unknown[] {
   const space = disk === null ? null : [disk.freeBytes, disk.sizeBytes];
   const others = [...unhealthy].map(([id, health]) => [id, HEALTH.indexOf(health)]);
-  const fields = [leader, term, space, [queues.writes, queues.reads, queues.entries], others];
-  return requests === undefined
-    ? fields
-    : [...fields, requests.map(({ principal, rate }) => [principal, rate]), stillLinked];
+  const rates = requests.map(({ principal, rate }) => [principal, rate]);
+  return [leader, term, space, [queues.writes, queues.reads, queues.entries], others, rates, stillLinked];
 }
 
 function statusOf(value: unknown): ReportedStatus {
@@ -118,8 +104,8 @@ function statusOf(value: unknown): ReportedStatus {
     disk: disk === null ? null : { freeBytes: numberOf(listOf(disk)[0]), sizeBytes: numberOf(listOf(disk)[1]) },
     queues: { writes: numberOf(writes), reads: numberOf(reads), entries: numberOf(entries) },
     unhealthy,
-    ...(requests !== undefined && { requests: listOf(requests).map(rateOf) }),
-    ...(stillLinked !== undefined && { stillLinked: listOf(stillLinked).map(idOf) }),
+    requests: listOf(requests).map(rateOf),
+    stillLinked: listOf(stillLinked).map(idOf),
   };
 }
 

@@ -3,7 +3,6 @@
  * Pure.
  */
 import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Hello, AdmissionResult } from '../../transport/types.ts';
 import { fieldsOf, isAgent } from '../peers/hello-fields.ts';
 import { replaced } from './bootstrap-decision.ts';
@@ -31,8 +30,7 @@ export interface AdmissionContext {
 
 /**
  * Refuses a member, or a node that wants to become a member, whose software does not support the
- * feature level of the cluster: it would stop at the first command that it does not know. Nodes of
- * the first release treat this error code as final.
+ * feature level of the cluster: it would stop at the first command that it does not know.
  */
 export function checkFeatureLevel(hello: Hello, featureLevel: number): AdmissionResult | null {
   const supported = versionsOf(hello).featureLevel;
@@ -49,8 +47,6 @@ export function checkClient(
   { clusterId, members }: Pick<AdmissionContext, 'members'> & { readonly clusterId: string | null },
   hello: Hello,
 ): AdmissionResult | null {
-  const protocol = checkProtocol(hello);
-  if (protocol !== null) return protocol;
   if (hello.clusterId !== null && hello.clusterId !== clusterId) {
     return refusal('ERR_WRONG_CLUSTER', `${hello.name} wants to call cluster ${hello.clusterId}, this is another one`);
   }
@@ -60,8 +56,6 @@ export function checkClient(
 }
 
 export function checkHello(context: AdmissionContext, hello: Hello): AdmissionResult {
-  const protocol = checkProtocol(hello);
-  if (protocol !== null) return protocol;
   const result = checkIdentity(context, hello);
   return result.ok ? (checkFeatureLevel(hello, context.featureLevel) ?? result) : result;
 }
@@ -169,11 +163,9 @@ export function isStartOfCopy(remembered: PeerRecord | undefined, hello: Hello):
  */
 function isOtherCopy({ start, copies = [] }: PeerRecord, hello: Hello): boolean {
   const starts = startsOf(hello);
-  if (starts?.some(([, id]) => copies.includes(id)) === true) return true;
+  if (starts.some(([, id]) => copies.includes(id))) return true;
   if (start === undefined) return false;
   const [bootEpoch, id] = start;
-  // The member went back to the first release, which sends no starts: that was a start of its own.
-  if (starts === null) return hello.bootEpoch === bootEpoch;
   const same = startAt(starts, bootEpoch);
   return same !== undefined && same[1] !== id;
 }

@@ -35,7 +35,7 @@ export interface BootstrapFacts {
   readonly proposal: ClusterMap | null;
   /** Map that the node has adopted on disk: its data belongs to this cluster. */
   readonly map: ClusterMap | null;
-  /** Highest feature level that the node supports. Default: that of the first release. */
+  /** Highest feature level that the node supports. Absent once the node has a map. */
   readonly featureLevel?: number;
   /** The node may not form a cluster now. Peers stay unbound, so that they can still join one. */
   readonly isHeld?: boolean;

@@ -24,7 +24,6 @@ import { decodeControl, encodeControl } from '../../transport/handshake/handshak
 import { parseAddress } from '../../transport/address.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
 import type { ReportWait } from '../peers/start-waits.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
 import { conflictBetween, decide, sortedInitialCluster } from './bootstrap-decision.ts';
 import type { BootstrapFacts, Decision } from './bootstrap-decision.ts';
 import {
@@ -57,7 +56,7 @@ export interface BootstrapOptions {
   /** See `BootstrapFacts.isHeld`. Call `announce` after a change. */
   readonly isHeld?: () => boolean;
   readonly report?: ReportWait;
-  /** Highest feature level that this node supports. Default: that of the first release. */
+  /** Highest feature level that this node supports. Default: the first level. */
   readonly featureLevel?: number;
   /** Reports progress as text. Default: no reports. */
   readonly log?: (message: string) => void;
@@ -202,8 +201,6 @@ export class Bootstrap {
 
   /** Checks a peer while this node has no map. Afterwards `checkHello` does. */
   judge(hello: Hello): AdmissionResult {
-    const protocol = checkProtocol(hello);
-    if (protocol !== null) return protocol;
     const facts = factsOf(hello);
     if (facts === undefined) {
       return {

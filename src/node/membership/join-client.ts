@@ -14,7 +14,6 @@ import { AddressTable, failureOf, type AddressRow } from '../peers/address-table
 import type { PeerRuntime } from '../peers/peer-runtime.ts';
 import type { ReportWait } from '../peers/start-waits.ts';
 import type { ConnectionRefusal } from '../../transport/refusals.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
 import { stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import type { Environment } from '../platform/env.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
@@ -137,8 +136,6 @@ export class JoinClient {
 
   /** Checks a peer while this node belongs to no cluster. */
   judge(hello: Hello): AdmissionResult {
-    const protocol = checkProtocol(hello);
-    if (protocol !== null) return protocol;
     const { clusterId = hello.clusterId, name } = this.#options;
     if (hello.clusterId !== null && hello.clusterId !== clusterId)
       return {
@@ -301,7 +298,7 @@ export class JoinClient {
     others: () =>
       this.#table.rows.flatMap(({ refusal, result }) => {
         const hello = result === 'refused' ? refusal?.hello : null;
-        return hello?.clusterId === null && fieldsOf(hello).resumes === true ? hello.id : [];
+        return hello?.clusterId === null && fieldsOf(hello).resumes ? hello.id : [];
       }),
     leave: (next) => this.#giveUp(next),
   };

@@ -2,7 +2,6 @@
  * Handles join requests on a member: has the leader add the node, and sends the node what it needs.
  */
 import { KvorumError } from '../../errors.ts';
-import { FIRST_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { TOKEN_CLOCK_TOLERANCE_MS } from '../../transport/handshake/join-token.ts';
 import { agentKeyOf } from '../../transport/handshake/proof.ts';
 import type { Hello, Peer } from '../../transport/types.ts';
@@ -14,7 +13,6 @@ import { capacityOf, heapTooSmall } from '../replica/heap-plan.ts';
 import { fieldsOf, heapBytesOf } from '../peers/hello-fields.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
 import type { AuditTrail } from '../../api/audit.ts';
-import { isFirstRelease, VERSION } from '../types/versions.ts';
 
 export interface JoinServerOptions {
   readonly map: ClusterMap;
@@ -67,8 +65,7 @@ export class JoinServer {
       return;
     }
     const { hello, secret } = checked;
-    const isAgent = frame.role === 'agent' && !isFirstRelease(hello);
-    const credential = isAgent ? { agentKey: agentKeyOf(secretCredential(secret).secret) } : { secret };
+    const credential = frame.role === 'agent' ? { agentKey: agentKeyOf(secretCredential(secret).secret) } : { secret };
     const settled = (error: KvorumError | null): void => {
       this.#record(peer, frame, error);
       answer(error, error === null ? { map, ...credential } : null);
@@ -102,13 +99,6 @@ export class JoinServer {
     // This node may have learnt of the upgrade after it admitted the joining node.
     const tooOld = checkFeatureLevel(hello, this.#options.featureLevel());
     if (tooOld?.ok === false) return new KvorumError('ERR_WRONG_PROTOCOL', tooOld.message);
-    // An agent of the first release needs the secret, and any agent could ask for it in this way.
-    // Such agents get the secret only until the upgrade is finished.
-    const isUpgraded = this.#options.featureLevel() > FIRST_FEATURE_LEVEL;
-    if (role === 'agent' && credential?.type === 'token' && isUpgraded && isFirstRelease(hello)) {
-      const message = `${hello.name} cannot join as an agent with a join token: start it with Kvorum ${VERSION} or a newer version`;
-      return new KvorumError('ERR_WRONG_PROTOCOL', message);
-    }
     const expiresMs = credential?.type === 'token' ? credential.expiresMs : Infinity;
     if (this.#options.wallTime() > expiresMs + TOKEN_CLOCK_TOLERANCE_MS) {
       return new KvorumError('ERR_BAD_TOKEN', 'the join token has expired since the node was admitted');

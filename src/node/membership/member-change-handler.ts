@@ -6,7 +6,6 @@
  * time is over before it proposed anything, nothing has changed. Every call can be repeated.
  */
 import { KvorumError, messageOf } from '../../errors.ts';
-import { FIRST_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { parseMembers } from '../../machine/members.ts';
 import type { ConfigurationChange, ConfigRefusal, NodeId, ProposeConfigResult } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
@@ -114,7 +113,6 @@ export class MemberChangeHandler {
       try {
         if (role === 'leader') return await this.#execute(operation, deadline, signal);
         if (leader !== null) {
-          if (operation.type === 'upgrade') this.#assertKnowsUpgrades(leader);
           return await this.#forward(leader, operation, deadline - env.now(), signal);
         }
       } catch (error) {
@@ -229,18 +227,6 @@ export class MemberChangeHandler {
       // If a learner that is gone returns with older software, its handshake is refused.
       return featureLevel === null && removeAtMs !== undefined ? [] : { name, featureLevel };
     });
-  }
-
-  /**
-   * Throws if the leader runs the first release: it would close the connection at a request that it
-   * does not know.
-   */
-  #assertKnowsUpgrades(leader: NodeId): void {
-    const supported = this.#options.supportedLevel(leader);
-    if (supported !== null && supported <= FIRST_FEATURE_LEVEL) {
-      planUpgrade(this.#options.replica.machine.featureLevel, this.#support);
-      throw new KvorumError('ERR_FEATURE_LEVEL', 'the leader does not know upgrades: upgrade all members first');
-    }
   }
 
   async #change(operation: MemberChange, deadline: number, signal?: AbortSignal): Promise<MemberChanged> {

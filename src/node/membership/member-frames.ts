@@ -15,10 +15,7 @@ export type MemberOperation =
   | { readonly type: 'add'; readonly member: Newcomer }
   | { readonly type: 'promote' | 'demote' | 'remove'; readonly member: string }
   | { readonly type: 'replace'; readonly member: string; readonly by: string }
-  /**
-   * Raises the feature level of the cluster to the highest that all members support. Leaders of the
-   * first release do not know it.
-   */
+  /** Raises the feature level of the cluster to the highest that all members support. */
   | { readonly type: 'upgrade' };
 
 /**

@@ -23,7 +23,7 @@ import type { AuditTrail } from '../../api/audit.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
 import { versionsOf } from '../types/versions.ts';
 import { OwnVote, type OwnVoteOptions } from './votes/own-vote.ts';
-import { decodeVote, encodeVote, knowsEphemeral, knowsVotes, type VoteMessage } from './votes/vote-frames.ts';
+import { decodeVote, encodeVote, type VoteMessage } from './votes/vote-frames.ts';
 import { VoteKeeper, type VoteKeeperOptions } from './votes/vote-keeper.ts';
 
 export interface MemberManagerOptions
@@ -105,10 +105,8 @@ export class MemberManager implements MemberPart {
     });
     this.#forgotten = new ForgottenMembers({ ...options, inForce: () => this.#membership.state.map });
     const send = (to: NodeId, message: VoteMessage): void => {
-      const peer = transport.peer(to);
-      const canRead = message.phase === 'proven' ? knowsEphemeral : knowsVotes;
       if (to === ownId) this.#takeVote(to, message);
-      else if (peer !== undefined && canRead(peer.hello)) transport.send(to, 'client', encodeVote(message));
+      else if (transport.peer(to) !== undefined) transport.send(to, 'client', encodeVote(message));
     };
     this.#votes = new VoteKeeper({ ...options, membership: this.#membership, send });
     this.ownVote = new OwnVote({ ...options, membership: this.#membership, keeper: this.#votes, send });

@@ -6,7 +6,6 @@ import type { GroupStore } from '../../storage/types.ts';
 import type { Hello, PeerCredential, AdmissionResult } from '../../transport/types.ts';
 import { fieldsOf, isAgent, isClient, type HelloFields } from '../peers/hello-fields.ts';
 import { isStartOfCopy, checkClient, checkHello, otherCopy } from './admission-rules.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
 import type { Bootstrap } from './bootstrap.ts';
 import type { CopyReports } from '../peers/copy-reports.ts';
 import type { JoinClient } from './join-client.ts';
@@ -95,8 +94,7 @@ export class PeerAdmission {
     const { hasLeader, process } = fieldsOf(hello);
     if (map === null) {
       const result =
-        checkProtocol(hello) ??
-        (joining !== null ? joining.judge(hello) : fieldsOf(hello).join !== null ? NOT_FORMED : bootstrap.judge(hello));
+        joining !== null ? joining.judge(hello) : fieldsOf(hello).join !== null ? NOT_FORMED : bootstrap.judge(hello);
       if (result.ok && typeof process === 'string') this.#admitted.set(hello.id, process);
       // The link on which this node joins may be its only handshake with that start of the member.
       if (result.ok && hasLeader === true && !isAgent(hello)) this.#noteStart(hello);
@@ -148,7 +146,7 @@ export class PeerAdmission {
 
   #noteStart(hello: Hello): void {
     const { history, remembered } = this.#options;
-    const start = startsOf(hello)?.at(-1);
+    const start = startsOf(hello).at(-1);
     history.noteEpoch(hello.id, hello.bootEpoch);
     if (start !== undefined) {
       history.noteStart(hello.id, [hello.bootEpoch, start[1]]);
@@ -157,7 +155,7 @@ export class PeerAdmission {
   }
 
   #refuseCopy(hello: Hello): void {
-    const start = startsOf(hello)?.at(-1);
+    const start = startsOf(hello).at(-1);
     if (start !== undefined) this.#options.copies.refused(hello.id, start[1]);
   }
 

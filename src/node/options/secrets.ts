@@ -40,8 +40,8 @@ export function isRepetitive(secret: string): boolean {
 }
 
 /**
- * First line of a text with one secret in each further line. A text without it is one secret, as in
- * version 0.1, also if it has several lines.
+ * First line of a text with one secret in each further line. A text without it is one secret, also
+ * if it has several lines.
  */
 const LIST_MARK = '# kvorum secrets';
 
@@ -95,17 +95,10 @@ export function lacksListMark(text: string): boolean {
   return secretsIn(text).some((secret) => secret.includes('\n'));
 }
 
-/**
- * Returns the credential of a node with these secrets. It tries the first one first.
- *
- * White space and quotes around a secret do not count. Nodes of version 0.1 prove the secret as it
- * was given, and accept nothing else. So that form stays valid, and a cluster can be upgraded.
- */
+/** Returns the credential of a node with these secrets. It tries the first one first. */
 export function secretCredential(given: string | readonly string[]): SecretCredential {
   const texts = typeof given === 'string' ? [given] : given;
-  const secrets = texts.flatMap(secretsIn);
-  const old = texts.filter((text) => secretsIn(text)[0] === cleanText(text).text);
-  const [secret = '', ...others] = new Set([...secrets, ...old]);
+  const [secret = '', ...others] = new Set(texts.flatMap(secretsIn));
   return others.length === 0 ? { secret } : { secret, others };
 }
 

@@ -2,8 +2,8 @@
  * ClusterClock is the wall clock of the cluster: the median of the voters' clocks. A minority with
  * wrong clocks, the leader included, ends no time limit early and extends no token.
  *
- * A member names its time in its Hello, and again in a frame when its clock jumps. Members of
- * earlier releases name none, so their clocks are unknown.
+ * A member names its time in its Hello, and again in a frame when its clock jumps. The clock
+ * of a voter that was never linked is unknown.
  */
 import { isCount } from '../../base/count.ts';
 import type { NodeId } from '../../raft/types.ts';

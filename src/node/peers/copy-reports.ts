@@ -9,7 +9,6 @@ import { isAgent, isClient } from './hello-fields.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
 import type { PeerHistory } from './peer-history.ts';
 import { isStartId } from '../identity/starts.ts';
-import { isFirstRelease } from '../types/versions.ts';
 
 export interface CopyReportsOptions {
   readonly history: PeerHistory;
@@ -48,8 +47,6 @@ export class CopyReports {
 
   #sendReport({ id, hello }: Peer, member: NodeId, startId: string): void {
     if (id === member || isAgent(hello) || isClient(hello)) return;
-    // A node of the first release closes the link for an unknown frame.
-    if (isFirstRelease(hello)) return;
     this.#options.send(id, 'client', packFrame(FRAME.copy, [member, startId]));
   }
 }

@@ -5,7 +5,7 @@ import type { Hello, JoinRole, PeerCredential } from '../../transport/types.ts';
 import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
 import { MAX_TOLERATED } from '../records/stop-mark.ts';
 
-/** The fields as they are sent. Undefined: the peer is no member, or its release does not tell. */
+/** The fields as they are sent. Undefined: the peer is no member. */
 export interface HelloFields {
   /** Role that a node without a cluster asks for. */
   readonly join: JoinRole | null;
@@ -14,9 +14,9 @@ export interface HelloFields {
   readonly firstStart: boolean;
   readonly hasLeader: boolean | undefined;
   /** The member is ready, and its cluster is not about to end. */
-  readonly isServing: boolean | undefined;
-  /** The node has `backup.resume`. Undefined: it cannot resume, not even at an order. */
-  readonly resumes: boolean | undefined;
+  readonly isServing: boolean;
+  /** The node has `backup.resume`. */
+  readonly resumes: boolean;
   /** Ids of the clusters beside which the cluster of the member has worked. */
   readonly tolerates: readonly string[];
   /** Group → last index in the log. */
@@ -43,8 +43,8 @@ function parse({ clusterId, extra }: Hello): ParsedFields {
     process: typeof process === 'string' ? process : undefined,
     firstStart: firstStart === true,
     hasLeader: typeof hasLeader === 'boolean' ? hasLeader : undefined,
-    isServing: typeof isServing === 'boolean' ? isServing : undefined,
-    resumes: typeof resumes === 'boolean' ? resumes : undefined,
+    isServing: isServing === true,
+    resumes: resumes === true,
     tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter(isU64) : [],
     lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
     map: map?.clusterId === clusterId ? map : undefined,
@@ -75,7 +75,7 @@ export function isProvenMember(hello: Hello, credential: PeerCredential): boolea
   return credential.type === 'secret' && hello.clusterId !== null && !isAgent(hello) && !isClient(hello);
 }
 
-/** True if the peer knew a leader at its handshake, or is of a release that does not tell. */
+/** False if the peer is a member that knew no leader at its handshake. */
 export function mayHaveLeader(hello: Hello): boolean {
   return fieldsOf(hello).hasLeader !== false;
 }

@@ -1,7 +1,7 @@
 /**
  * Messenger sends the frames of a member's parts to the other members.
  *
- * During a rolling upgrade, some members run an older release, which closes the link for a kind of
+ * During a rolling upgrade, a member may have an older protocol, and closes the link for a kind of
  * frame that it does not know. So a frame goes only to peers whose protocol has its kind
  * (frame-table.ts).
  */
@@ -44,24 +44,14 @@ export class Messenger {
     return this.#options.others();
   }
 
-  /** Returns the version of the protocol with a peer; null if it is not linked. */
-  protocolOf(id: NodeId): number | null {
-    const hello = this.#options.hello(id);
-    return hello === undefined ? null : protocolWith(hello);
-  }
-
   isLinked(id: NodeId): boolean {
-    return this.protocolOf(id) !== null;
+    return this.#options.hello(id) !== undefined;
   }
 
   /** True if the peer is linked, and knows this kind of frame. */
   canSend(id: NodeId, kind: number): boolean {
-    return (this.protocolOf(id) ?? 0) >= this.#options.leastProtocolOf(kind);
-  }
-
-  /** True if all members that are linked know this kind of frame. */
-  allKnow(kind: number): boolean {
-    return this.others().every((id) => !this.isLinked(id) || this.canSend(id, kind));
+    const hello = this.#options.hello(id);
+    return hello !== undefined && (protocolWith(hello) ?? 0) >= this.#options.leastProtocolOf(kind);
   }
 
   /** Sends a frame of `packFrame`. Returns false, and sends nothing, unless `canSend`. */

@@ -12,7 +12,7 @@ import { isStart, type Start } from '../identity/starts.ts';
 
 export interface PeerRecord {
   readonly bootEpoch: number;
-  /** Last admitted start. A member of the first release does not tell its starts. */
+  /** Last admitted start. Absent in a record that was stored by 0.1.0. */
   readonly start?: Start | undefined;
   /** Ids of starts on copies of its data directory, which ran beside the member. */
   readonly copies?: readonly string[];

@@ -6,7 +6,7 @@ import { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Store } from '../../storage/types.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
-import { PROTOCOL_VERSION } from '../../transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../transport/handshake/protocol-range.ts';
 import type { Hello, PeerRefusal, Transport, TransportHandlers } from '../../transport/types.ts';
 import { NodeAddresses } from '../identity/addresses.ts';
 import { Credentials } from '../identity/credentials.ts';
@@ -205,7 +205,7 @@ export class PeerRuntime {
       address: this.addresses.advertised,
       http: this.http,
       pid: this.platform.pid,
-      protocol: PROTOCOL_VERSION,
+      protocol: PROTOCOL_RANGE[0],
       extra: {
         ...ownVersions(this.supportedLevel),
         ...receivesSecret(this.credentials),

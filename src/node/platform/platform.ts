@@ -79,8 +79,6 @@ export interface Platform {
   readonly resumption?: Resumption | undefined;
   /** Replaces the folders and buckets of the option `backup`. Set by simulations only. */
   readonly openRepository?: OpenRepository;
-  /** Set by the simulator only: its delays stand for one host, where a leader never vouches. */
-  readonly isOneHost?: boolean | undefined;
   /** Set by the simulator only. */
   readonly slicing?: Slicing | undefined;
 }

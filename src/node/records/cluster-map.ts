@@ -17,7 +17,7 @@ export interface ClusterMap {
   readonly members: readonly MemberRecord[];
   /**
    * Feature level that the first members put into the log when they formed the cluster (see
-   * first-entry.ts). Absent: that of the first release. The hash leaves it out, so that versions
+   * first-entry.ts). Absent: `FIRST_FEATURE_LEVEL`. The hash leaves it out, so that versions
    * without feature levels see the same cluster.
    */
   readonly featureLevel?: number;

@@ -11,10 +11,9 @@ import { ERRORS, KvorumError, type ErrorCode } from '../../errors.ts';
 import type { Inflow } from '../../base/race.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
-import { PROTOCOL_VERSION } from '../../transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../transport/handshake/protocol-range.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
-import type { Channel, Credential, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
-import { checkProtocol } from '../peers/protocol-check.ts';
+import type { Channel, Credential, Hello, PeerEvent, Transport } from '../../transport/types.ts';
 import { secretCredential } from '../options/secrets.ts';
 import { ownVersions } from '../types/versions.ts';
 import { malformed } from './protocol.ts';
@@ -75,7 +74,7 @@ export async function createDialer(options: DialerOptions): Promise<Dialer> {
     address: '',
     http: '',
     pid: process.pid,
-    protocol: PROTOCOL_VERSION,
+    protocol: PROTOCOL_RANGE[0],
     extra: { ...ownVersions(FEATURE_LEVEL), client: true },
   };
   const dialer = new Dialer(secret === undefined);
@@ -86,7 +85,7 @@ export async function createDialer(options: DialerOptions): Promise<Dialer> {
     wallTime: Date.now,
     handlers: {
       hello: () => hello,
-      admit: (theirs): AdmissionResult => checkProtocol(theirs) ?? { ok: true },
+      admit: () => ({ ok: true }),
       frame: (from, channel, frame) => dialer.frame(from, channel, frame),
       arriving: (from) => dialer.arriving(from, now()),
       peer: (event) => dialer.peer(event),
@@ -269,9 +268,8 @@ function refusal(
   bearsToken: boolean,
 ): KvorumError {
   if (bearsToken && code === 'ERR_WRONG_SECRET') {
-    // Nodes without access tokens at the peer port take the client for one with the secret. Others
-    // may be upgraded already.
-    const text = `${address} accepts no access tokens: its version of Kvorum is too old, or it has no secret`;
+    // Another node may have a secret.
+    const text = `${address} accepts no access tokens, because it has no secret`;
     return new KvorumError('ERR_UNAVAILABLE', text);
   }
   const known = Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'ERR_UNAVAILABLE';

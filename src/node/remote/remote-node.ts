@@ -126,10 +126,7 @@ export class RemoteNode {
     return new RemoteWatch(this.#requester).open(fields, options.signal);
   }
 
-  /**
-   * State of the cluster when the node answered. `agents`: ids of the only agents to list. Nodes
-   * before 0.6.0 list all agents nevertheless.
-   */
+  /** State of the cluster when the node answered. `agents`: ids of the only agents to list. */
   clusterInfo(
     options?: CallOptions & { readonly agents?: readonly string[]; readonly wantsClock?: true },
   ): Promise<ClusterInfo> {

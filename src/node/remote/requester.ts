@@ -182,7 +182,6 @@ export class Requester {
     request[0] = id;
     const encoded = encodeRequest(request);
     if (encoded instanceof KvorumError) return encoded;
-    // An earlier version answers an error to the id of this message, which no call has.
     if (this.traceparent !== null) this.#push([this.#freeId(), METHOD.trace, id, this.traceparent]);
     this.#queue(id, encoded);
     // A full frame may have been sent meanwhile, which can close the connection.

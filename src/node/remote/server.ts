@@ -136,7 +136,6 @@ export class RemoteServer {
       id,
       new Session({
         node: options.node,
-        isClient: kind === 'client',
         send: (parts) => this.#send(id, parts),
         room: () => {
           const bytes = options.queuedBytes(id);

@@ -37,8 +37,6 @@ import { ObservationStream, partGone, WatchStream, type Outlet, type ServedStrea
 
 export interface SessionOptions {
   readonly node: RemoteTarget;
-  /** All streams need a leader, although a client of an earlier release does not say so. */
-  readonly isClient?: boolean;
   /** Most unanswered calls of each class. Default 4,096. */
   readonly maxInflight?: number;
   /** Returns false if the queue is full and the frame was dropped. */
@@ -329,7 +327,7 @@ export class Session implements Outlet {
   }
 
   #streamOptions(a: readonly unknown[]): object {
-    return this.#options.isClient === true || args.needsLeader(a) ? needingLeader({}) : {};
+    return args.needsLeader(a) ? needingLeader({}) : {};
   }
 
   #watch(id: number, a: readonly unknown[]): void {

@@ -5,7 +5,7 @@
  * Entry 1 is the member map that all first members agreed on, as a configuration. Its bytes are the
  * same on every first member, and it counts as committed.
  *
- * Behind it lies one `upgrade` command for each feature level above that of the first release, up
+ * Behind it lies one `upgrade` command for each feature level above `FIRST_FEATURE_LEVEL`, up
  * to the level that all first members support. These entries are not committed: the first leader
  * commits them with the first entry of its own term, before any command of a caller. First members
  * may therefore disagree on the level, as when one was restarted with another version meanwhile:
@@ -22,7 +22,7 @@ export interface FirstMembers {
   readonly clusterId: string;
   /** Sorted by name: the same everywhere. */
   readonly members: readonly MemberRecord[];
-  /** Supported by all of them. Absent: the level of the first release. */
+  /** Supported by all of them. Absent: `FIRST_FEATURE_LEVEL`. */
   readonly featureLevel?: number;
 }
 
@@ -55,7 +55,7 @@ export function stageFirstEntries(group: GroupId, store: GroupStore, first: Firs
 }
 
 /**
- * Entry 2 for the first level above that of the first release, entry 3 for the next one, and so on.
+ * Entry 2 for the first level above `FIRST_FEATURE_LEVEL`, entry 3 for the next one, and so on.
  */
 function upgradeEntries(group: GroupId, featureLevel: number): Entry[] {
   const entries: Entry[] = [];

@@ -53,7 +53,6 @@ const ANSWER_FRAME_BYTES = 1024 * 1024;
 export function encodePropose(propose: ProposeFrame): Uint8Array[] {
   const { group, bootEpoch, request, timeoutMs, commands, traces = [] } = propose;
   const body = [group, bootEpoch, request, Math.max(0, Math.ceil(timeoutMs)), commands];
-  // Earlier versions ignore further fields.
   return packFrame(FRAME.propose, traces.length === 0 ? body : [...body, traces]);
 }
 

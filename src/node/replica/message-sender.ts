@@ -4,7 +4,7 @@ import type { Message, NodeId } from '../../raft/types.ts';
 import type { ReplicaOptions } from './replica-options.ts';
 import { MessageEncoder } from './wire.ts';
 
-type MessageSenderOptions = Pick<ReplicaOptions, 'mayVouch' | 'clusterId' | 'heartbeatSent' | 'send'>;
+type MessageSenderOptions = Pick<ReplicaOptions, 'clusterId' | 'heartbeatSent' | 'send'>;
 
 export class MessageSender {
   /** Peers to which an Append could not be sent. The replica tells its core, and clears the set. */
@@ -20,18 +20,9 @@ export class MessageSender {
   sendAll(messages: readonly Message[]): void {
     for (const message of messages) {
       invariant(message.type !== 'InstallSnapshot', 'a snapshot travels in chunks, not as a message');
-      if (this.#mayBlockReads(message)) continue;
       const sent = this.#options.send(message.to, 'raft', this.#encoder.encode(message));
       if (!sent && message.type === 'Append') this.unreachable.add(message.to);
       if (message.type === 'Heartbeat') this.#options.heartbeatSent?.(message.to, message.round);
     }
-  }
-
-  /**
-   * An earlier release that has linked since a vouch would wait for its index even if the entry is
-   * lost. Without an answer, it asks again.
-   */
-  #mayBlockReads(message: Message): boolean {
-    return message.type === 'ReadIndexResponse' && message.isVouched === true && this.#options.mayVouch?.() !== true;
   }
 }

@@ -67,8 +67,6 @@ export interface ProposalPipelineOptions {
   readonly costOf: (operation: Operation) => Cost;
   /** Returns the error for a command that this leader could not apply; null for any other. */
   readonly refusalOf?: (command: Uint8Array) => KvorumError | null;
-  /** See `ReplicaOptions.mayVouch`. */
-  readonly mayVouch: () => boolean;
   /** Asks the loop for a turn. */
   readonly wake: () => void;
 }
@@ -261,7 +259,7 @@ export class ProposalPipeline {
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */
   proposeFrame(from: NodeId, frame: ProposeFrame, leads: boolean): void {
-    const { mayVouch, core, costOf, env, proposals, send } = this.#options;
+    const { core, costOf, env, proposals, send } = this.#options;
     const { commands } = frame;
     const answers = new ForwardedAnswers(frame, (parts) => send(from, 'client', parts));
     const answer: ForwardedAnswers['add'] = (position, given) => {
@@ -271,7 +269,7 @@ export class ProposalPipeline {
     };
     const deadline = env.now() + Math.min(frame.timeoutMs, MAX_FORWARD_WAIT_MS);
     const traces = new Map(frame.traces);
-    const sendsPlaces = leads && core.roundTripMs() >= MIN_PAIR_ROUND_TRIP_MS && mayVouch();
+    const sendsPlaces = leads && core.roundTripMs() >= MIN_PAIR_ROUND_TRIP_MS;
     commands.forEach((data, position) => {
       if (!leads) return answer(position, RETRY);
       // A command that cannot be applied would stop every replica, so it must never enter the log.

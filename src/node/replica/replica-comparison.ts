@@ -15,14 +15,12 @@ import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kin
 import type { Messenger } from '../peers/messenger.ts';
 import type { MemberPart } from '../types/member-part.ts';
 
-/** Earlier releases take digests only at the multiples of this index. */
+/** Limits the entries for which a member differs unnoticed. */
 export const COMPARE_EVERY = 4096;
 /** Limits the time for which a member differs unnoticed. Each comparison costs two small frames. */
 export const COMPARE_EVERY_MS = 5000;
 /** Interval at which a member at rest repeats its digest, which a broken link may have lost. */
 const REPEAT_MS = 60_000;
-/** First version of the protocol in which members take digests at other indexes too. */
-const ANY_INDEX_PROTOCOL = 4;
 /** Changes with the way in which a digest is made. Only digests of one format are compared. */
 const DIGEST_FORMAT = 1;
 /** Digests kept of each member. A member that is further behind is not compared. */
@@ -31,10 +29,10 @@ const MAX_DIGEST_LENGTH = 64;
 
 export type ComparedState = Pick<Machine, 'appliedIndex' | 'time' | 'digest' | 'sum'>;
 
-/** `digest` covers all that was applied, `sum` all that is stored. Earlier releases send no sum. */
+/** `digest` covers all that was applied, `sum` all that is stored. */
 interface Digests {
   readonly digest: string;
-  readonly sum: number | undefined;
+  readonly sum: number;
 }
 
 export interface ReplicaComparisonOptions {
@@ -45,7 +43,7 @@ export interface ReplicaComparisonOptions {
   readonly state: () => ComparedState | null;
   /** This member has applied what the leader has committed. */
   readonly isCaughtUp: () => boolean;
-  readonly messenger: Pick<Messenger, 'protocolOf' | 'send'>;
+  readonly messenger: Pick<Messenger, 'send'>;
   /** Called when states begin to differ, and again when a majority shows which ones are wrong. */
   readonly differs: (difference: ReplicaDifference) => void;
   /** The state of this node differs from that of a majority. */
@@ -138,9 +136,7 @@ export class ReplicaComparison implements MemberPart {
     this.#sharedIndex = index;
     this.#keep(id, index, { digest, sum });
     const frame = packFrame(FRAME.digest, [DIGEST_FORMAT, index, digest, sum, wantsAnswer]);
-    const comparesHere = (other: NodeId): boolean =>
-      index % COMPARE_EVERY === 0 || (messenger.protocolOf(other) ?? 0) >= ANY_INDEX_PROTOCOL;
-    for (const other of this.#members()) if (other !== id && comparesHere(other)) messenger.send(other, frame);
+    for (const other of this.#members()) if (other !== id) messenger.send(other, frame);
     this.#compare(index);
     return true;
   }
@@ -150,7 +146,7 @@ export class ReplicaComparison implements MemberPart {
     const [format, index, digest, sum, wantsAnswer] = unpackBody(bytes, 'digest');
     if (format !== DIGEST_FORMAT) return;
     const isValid = isCount(index) && typeof digest === 'string' && digest.length <= MAX_DIGEST_LENGTH;
-    if (!isValid || (sum !== undefined && !isCount(sum))) throw malformedFrame('digest');
+    if (!isValid || !isCount(sum)) throw malformedFrame('digest');
     if (!this.#members().includes(from)) return;
     this.#keep(from, index, { digest, sum });
     this.#compare(index);
@@ -215,11 +211,11 @@ export class ReplicaComparison implements MemberPart {
 }
 
 function areEqual(a: Digests, b: Digests): boolean {
-  return a.digest === b.digest && (a.sum === undefined || b.sum === undefined || a.sum === b.sum);
+  return a.digest === b.digest && a.sum === b.sum;
 }
 
 function votesOf(found: ReadonlyMap<NodeId, Digests>, field: keyof Digests): ReadonlyMap<NodeId, string | number> {
-  return new Map([...found].flatMap(([id, { [field]: value }]) => (value === undefined ? [] : [[id, value] as const])));
+  return new Map([...found].map(([id, digests]) => [id, digests[field]]));
 }
 
 /** Returns the line for the log, with the names of the members. */

@@ -56,8 +56,6 @@ export interface ReplicaOptions {
   entryApplied?(machine: Machine): void;
   /** True while this state differs from another one, and no majority says which is right. */
   isDisputed?(): boolean;
-  /** False if followers must not commit, as while an earlier release is linked. Default false. */
-  mayVouch?(): boolean;
   /** A repair has failed. The member will ask for another one. */
   repairFailed?(error: unknown): void;
   /**

@@ -189,7 +189,6 @@ export class Replica {
       budget: options.budget,
       costOf: (operation) => costOfCommand(operation, this.#machine.kv),
       refusalOf: (command) => (this.trust.mark === null ? null : damage.refusalOf(command)),
-      mayVouch: () => options.mayVouch?.() === true,
       wake: () => options.wake(),
     });
     this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS }, options);

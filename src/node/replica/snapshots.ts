@@ -10,8 +10,7 @@
  *                                          ◀──   ack {transfer, seq}: written up to `seq`
  *   …                                            after the last: steps InstallSnapshot
  * ```
- * Several chunks are in flight, up to the `room` of the receiver (chunk-window.ts). Earlier
- * releases name no room, and get one chunk at a time.
+ * Several chunks are in flight, up to the `room` of the receiver (chunk-window.ts).
  *
  * All frames of a transfer carry the sender's boot epoch and a number. So an answer to an earlier
  * process of the sender never counts for a transfer with the same number. A broken transfer begins
@@ -284,7 +283,6 @@ export class Snapshots {
     this.#outgoing.set(to, outgoing);
     const { bootEpoch } = this.#host;
     const configuration = JSON.stringify(meta.configuration);
-    // Earlier releases ignore the fields after the configuration.
     const fields = [transfer, term, source, meta.index, meta.term, configuration, snapshot.position.sum ?? null];
     this.#send(to, FRAME.begin, bootEpoch, [...fields, isDonation]);
   }
@@ -328,7 +326,7 @@ export class Snapshots {
 
   // Sender.
 
-  #resume(from: NodeId, transfer: number, [after, room = 0]: unknown[]): void {
+  #resume(from: NodeId, transfer: number, [after, room]: unknown[]): void {
     const outgoing = this.#outgoing.get(from);
     if (outgoing === undefined || outgoing.transfer !== transfer || outgoing.window !== null) return;
     if ((after !== null && !(after instanceof Uint8Array)) || !isCount(room)) throw malformedFrame('snapshot');

@@ -87,7 +87,6 @@ export class MessageEncoder {
       case 'Heartbeat':
         return [this.#head(message, 0, message.commit, message.round)];
       case 'HeartbeatResponse':
-        // Earlier releases ignore the flag and the further field.
         if (message.storedIndex !== undefined) return [this.#head(message, FLAG_A, message.round, message.storedIndex)];
         return [this.#head(message, 0, message.round)];
       case 'ReadIndexRequest':

@@ -3,16 +3,19 @@
  * the protocol.
  */
 import { parseFeatureLevel } from '../../machine/feature-level.ts';
-import { PROTOCOL_RANGE, protocolRangeOf, type ProtocolRange } from '../../transport/handshake/protocol-range.ts';
+import {
+  PROTOCOL_RANGE,
+  protocolRangeOf,
+  releaseOf,
+  type ProtocolRange,
+} from '../../transport/handshake/protocol-range.ts';
 import type { Hello } from '../../transport/types.ts';
 
 /** Version of this package, the same as in package.json. */
 export const VERSION = '0.11.0';
 
-const MAX_VERSION_LENGTH = 64;
-
 export interface NodeVersions {
-  /** Software version; null if a peer of the first release does not send it. */
+  /** Software version; null if the Hello has a malformed one. */
   readonly version: string | null;
   /** Highest feature level that the software supports. */
   readonly featureLevel: number;
@@ -25,18 +28,9 @@ export function ownVersions(featureLevel: number): NodeVersions {
 }
 
 export function versionsOf(hello: Hello): NodeVersions {
-  const { version, featureLevel } = hello.extra;
   return {
-    version: typeof version === 'string' && version.length <= MAX_VERSION_LENGTH ? version : null,
-    featureLevel: parseFeatureLevel(featureLevel),
+    version: releaseOf(hello),
+    featureLevel: parseFeatureLevel(hello.extra['featureLevel']),
     protocols: protocolRangeOf(hello),
   };
-}
-
-/**
- * Recognises a peer of the first release, which sends no version. Members of that release give
- * agents the secret, and its agents need it.
- */
-export function isFirstRelease(hello: Hello): boolean {
-  return versionsOf(hello).version === null;
 }

@@ -33,7 +33,7 @@ export const MAX_TOKEN_TTL_MS = 366 * DAY_MS;
 export const UNFORMED_CLUSTER_ID = '0';
 /** An id has two hexadecimal digits for each byte. */
 const TOKEN_ID_BYTES = 8;
-/** End of an id that has a lifetime. All digits of the ids of earlier versions are random. */
+/** End of an id that has a lifetime. In the id of any other token, all digits are random. */
 const LIFETIME_MARK = '11f';
 /** The lifetime is 2^(digits / 8) seconds, which is right within 5 %. */
 const STEPS_A_DOUBLING = 8;

@@ -12,7 +12,9 @@
  *       | <----------------------- hello, verdict -- |   checked
  *       | -- verdict ------------------------------> |
  *
- * A wrong proof is refused with ERR_WRONG_SECRET, ERR_BAD_TOKEN or ERR_UNAUTHENTICATED.
+ * A wrong proof is refused with ERR_WRONG_SECRET, ERR_BAD_TOKEN or ERR_UNAUTHENTICATED. A Hello
+ * without a common version of the protocol is refused with ERR_WRONG_PROTOCOL, so no later code
+ * meets a peer of an unsupported release (ADR 0107).
  *
  * A proof covers the role, both nonces, and both peer ids as noise authenticated them. So it cannot
  * be reflected (another role), replayed (other nonces) or relayed (other peer ids). The key is
@@ -36,8 +38,7 @@
  * A client may have an **access token** instead of the secret. Its challenge has the claims:
  * `challenge {nonce, accessClaims}`. Both sides prove with the key of the token, as with a join
  * token, in a context of its own. Only a dialer may do so, and its Hello must be that of a client.
- * An older listener ignores the field, and refuses the proof with ERR_WRONG_SECRET. Another bearer
- * of the same token could pose as a member.
+ * Another bearer of the same token could pose as a member.
  *
  * **The number** counts the handshakes of a side. The number of the side with the smaller peer id
  * identifies the connection: both sides use it to choose between duplicate connections.
@@ -49,6 +50,7 @@ import { base64url, bytesOfBase64url, checkClaims, checkRole } from './join-toke
 import { MAX_CLAIMS_BYTES, MAX_CONTROL_BYTES } from '../limits.ts';
 import { parseHello, parseRefusal } from './hello.ts';
 import { NO_SECRET, otherBases, proof, proofBasis, type PeerClaim, type ProofBasis } from './proof.ts';
+import { isTooOld, protocolRefusal, protocolWith } from './protocol-range.ts';
 import type { AccessClaims, AdmissionResult, Credential, Hello, PeerCredential, PeerRefusal } from '../types.ts';
 
 export interface HandshakeOptions {
@@ -108,6 +110,12 @@ interface Message {
   readonly [field: string]: unknown;
 }
 
+/** The Hello of the peer, and the verdict of this side on it. */
+interface CheckedHello {
+  readonly hello: Hello;
+  readonly verdict: AdmissionResult;
+}
+
 const NONCE_BYTES = 32;
 /** HMAC-SHA256. */
 const PROOF_BYTES = 32;
@@ -144,7 +152,7 @@ export class Handshake {
    * Listener only: the dialer's Hello and the verdict sent on it, until the dialer's verdict
    * arrives.
    */
-  #pending: { hello: Hello; verdict: AdmissionResult } | null = null;
+  #pending: CheckedHello | null = null;
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
@@ -165,11 +173,11 @@ export class Handshake {
   receive(bytes: Uint8Array): HandshakeStep {
     const message = decodeControl(bytes);
     if (message?.['t'] === 'verdict' && message['ok'] === false && this.#expects !== 'nothing') {
-      const refusal = { type: 'refused', by: 'them', ...parseRefusal(message) } as const;
+      const refusal = parseRefusal(message);
       // Before it has proved anything, a peer may only refuse the proof itself.
       if (!this.#proved && !this.#isProofRefusal(refusal.code)) return this.#malformed('refusal before a proof');
       this.#expects = 'nothing';
-      return { send: [], outcome: { ...refusal, hello: this.#pending?.hello ?? null } };
+      return { send: [], outcome: refusedByPeer(refusal, this.#pending) };
     }
     if (message?.['t'] !== this.#expects) return this.#malformed(`expected ${this.#expects}`);
     switch (this.#expects) {
@@ -274,9 +282,7 @@ export class Handshake {
     const send = [encodeControl({ t: 'verdict', ...verdict })];
     const theirs = message['verdict'];
     if (typeof theirs !== 'object' || theirs === null || !('ok' in theirs)) return this.#malformed('verdict');
-    if (theirs.ok !== true) {
-      return { send, outcome: { type: 'refused', by: 'them', ...parseRefusal(theirs), hello } };
-    }
+    if (theirs.ok !== true) return { send, outcome: refusedByPeer(parseRefusal(theirs), { hello, verdict }) };
     return { send, outcome: this.#outcomeOf(hello, verdict) };
   }
 
@@ -287,6 +293,8 @@ export class Handshake {
   }
 
   #check(hello: Hello): AdmissionResult {
+    // This check is the first, because nothing else in such a Hello can be relied on.
+    if (protocolWith(hello) === null) return protocolRefusal(this.#options.hello(), hello);
     const bearer = this.#basis?.bearer ?? null;
     const reason = bearer === null ? null : checkRole(bearer, hello);
     if (reason !== null) return { ok: false, code: 'ERR_BAD_TOKEN', message: reason };
@@ -391,6 +399,12 @@ export class Handshake {
     this.#expects = 'nothing';
     return { send: [], outcome: { type: 'malformed', reason } };
   }
+}
+
+/** If the peer is too old, the reason of this side is shown: only it knows the way to upgrade. */
+function refusedByPeer(theirs: { code: string; message: string }, checked: CheckedHello | null): HandshakeOutcome {
+  const { code, message } = checked?.verdict.ok === false && isTooOld(checked.hello) ? checked.verdict : theirs;
+  return { type: 'refused', by: 'them', code, message, hello: checked?.hello ?? null };
 }
 
 /** Returns the credential that a peer claims to have. */

@@ -230,6 +230,7 @@ export class FakeCluster {
     return {
       ttlMs: member.ttlMs,
       time: this.#time.now(),
+      clockMs: this.#time.now(),
       version: this.version,
       owned: of(false),
       draining: of(true),

@@ -150,6 +150,8 @@ describe('lent leases', () => {
       pretendLeases(leases);
       const ids = [await grant('n1', 'a', true), await grant('n1', 'b', true)];
       expect(new Set(ids).size).toBe(count);
+      // All members must apply the grants before their tables look full.
+      await cluster.advance(100);
       pretendLeases(MAX_LEASES);
       expect([await grant('n2', 'a', true), await grant('n3', 'b')]).toEqual(ids);
     },

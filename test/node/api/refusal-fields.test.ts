@@ -32,18 +32,6 @@ test('the results that replicas store keep their messages, and get no details', 
   );
 });
 
-test.for([
-  [16, true],
-  [32, true],
-  [256, false],
-] as const)('a reworded refusal of a space with %i shards gets the advice about a move: %s', async (row) => {
-  const [shards, hasAdvice] = row;
-  const { cluster, client, coordinator } = await begin();
-  vi.spyOn(coordinator.shards, 'join').mockReturnValue({ ...REFUSAL, message: 'other words', details: { shards } });
-  const error = (await cluster.run(failure(client.shards('orders').join({ shards: 64 })))) as Error;
-  expect(error.message.includes('keep the space')).toBe(hasAdvice);
-});
-
 test('a name that looks like another refusal does not change the fields', () => {
   const fieldsOf = (message: string): object => fieldsOfRefusal({ ...REFUSAL, message });
   expect(fieldsOf(nameInUse(nameInUse('a', 'semaphore', 3), 'lock', 1))).toEqual({});

@@ -26,7 +26,7 @@ function byNumber(a: number, b: number): number {
 class Worker {
   readonly name: string;
   lease = '';
-  last: ShardSyncAnswer = { ttlMs: 0, time: 0, version: 0, owned: [], draining: [] };
+  last: ShardSyncAnswer = { ttlMs: 0, time: 0, clockMs: 0, version: 0, owned: [], draining: [] };
 
   constructor(name: string) {
     this.name = name;

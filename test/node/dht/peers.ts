@@ -103,7 +103,7 @@ export class TestPeer {
 
   hello(): Hello {
     const { id, name, peerId, address } = this;
-    return { clusterId: CLUSTER, id, name, peerId, bootEpoch: 1, address, http: '', pid: 1, protocol: 1, extra: {} };
+    return { clusterId: CLUSTER, id, name, peerId, bootEpoch: 1, address, http: '', pid: 1, protocol: 5, extra: {} };
   }
 
   start(contacts: readonly TestPeer[], tuning: Partial<DhtTuning> = {}): void {

@@ -100,7 +100,7 @@ export class TestPeer {
   hello(): Hello {
     const { id, name, peerId, epoch: bootEpoch, address } = this;
     const extra = { role: this.role };
-    return { clusterId: CLUSTER, id, name, peerId, bootEpoch, address, http: '', pid: 1, protocol: 1, extra };
+    return { clusterId: CLUSTER, id, name, peerId, bootEpoch, address, http: '', pid: 1, protocol: 5, extra };
   }
 
   /** `mute`: starts only the links, so that the test itself sends the gossip of this peer. */

@@ -3,7 +3,6 @@ import { onTestFinished } from 'vitest';
 
 import { createClient, type Client } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
-import { createRaft } from '../../../src/raft/raft.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
@@ -35,11 +34,6 @@ export async function hostCluster(
     ...options,
     network: { delayMs: inOrder },
     writeMs: (name) => writeMs(name) + hosts.writeMs(name),
-    // The core of real nodes, which breaks a tie of pre-votes.
-    platform: (node, simulated) => {
-      const platform = { ...simulated, createCore: createRaft };
-      return options.platform?.(node, platform) ?? platform;
-    },
   });
   onEnd(() => cluster.close());
   const warnings: string[] = [];

@@ -151,8 +151,6 @@ test('a suspected member is reachable while the reporter has a link to it', asyn
   }).status();
   const ids = ['healthy', ...unhealthy.keys()];
   expect(ids.filter((id) => isReachable(status, id))).toEqual(['healthy', 'suspected']);
-  const { stillLinked: _, ...ofEarlierRelease } = status;
-  expect(ids.filter((id) => isReachable(ofEarlierRelease, id))).toEqual(['healthy']);
 });
 
 test('a frame keeps every field, and a malformed one is refused', async () => {
@@ -174,16 +172,14 @@ test('a frame keeps every field, and a malformed one is refused', async () => {
       disk: { freeBytes: 2 ** 40, sizeBytes: 2 ** 41 },
       queues: { writes: 1, reads: 2, entries: 3 },
       unhealthy: new Map([['7', 'unreachable']]),
+      requests: [{ principal: 'orders', rate: 2 }],
+      stillLinked: ['7'],
     },
   };
   const joined = (parts: readonly Uint8Array[]): Uint8Array => Buffer.concat(parts);
-  const withLinks = { ...report, status: { ...report.status!, requests: [], stillLinked: ['7'] } };
-  for (const message of [report, withLinks, { type: 'ask', all: true }, { type: 'ping', sentMs: 1.5 }] as const) {
+  for (const message of [report, { type: 'ask', all: true }, { type: 'ping', sentMs: 1.5 }] as const) {
     expect(decodeStats(joined(encodeStats(message)))).toEqual(message);
   }
-  // A member of an older version has no status.
-  const older = packFrame(FRAME.stats, [1, 7, 3, 9, null, null, null, null, null]);
-  expect(decodeStats(joined(older))).toMatchObject({ appliedIndex: 9, status: null });
   for (const body of [[], [9], ['ask'], [1, 7, 3], [1, 7, 3, 9, null, null, [1], null, null], [2, 'x']]) {
     expect(() => decodeStats(joined(packFrame(FRAME.stats, body)))).toThrow(/malformed stats frame/u);
   }

@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest';
 import { checkClient, checkHello } from '../../../src/node/membership/admission-rules.ts';
 import type { AdmissionContext } from '../../../src/node/membership/admission-rules.ts';
 import type { PeerRecord } from '../../../src/node/peers/peer-history.ts';
-import { PROTOCOL_RANGE, protocolRangeOf, protocolWith } from '../../../src/transport/handshake/protocol-range.ts';
 import type { Hello } from '../../../src/transport/types.ts';
 
 const MEMBERS = ['a', 'b', 'c'].map((name) => ({
@@ -28,45 +27,11 @@ function hello(given: Partial<Hello> = {}): Hello {
     address: 'b:1',
     http: '',
     pid: 1,
-    protocol: 1,
+    protocol: 5,
     extra: { lastIndex: { 1: 100 } },
     ...given,
   };
 }
-
-describe('the protocol', () => {
-  const speaks = (...protocols: unknown[]) => checkHello(context(), hello({ extra: { protocols } }));
-
-  test('is the newest version that both support', () => {
-    const of = (extra: Record<string, unknown>, protocol = 1) => ({ protocol, extra });
-    expect(protocolWith(of({}))).toBe(1);
-    expect(protocolWith(of({ protocols: [1, 2] }))).toBe(2);
-    expect(protocolWith(of({ protocols: [1, 99] }))).toBe(PROTOCOL_RANGE[1]);
-    expect(protocolWith(of({ protocols: [1, 3] }), [2, 4])).toBe(3);
-    expect(protocolWith(of({ protocols: [2, 9] }), [1, 4])).toBe(4);
-    expect(protocolWith(of({}, 4), [2, 4])).toBe(4);
-    expect(protocolWith(of({ protocols: [3, 4] }), [1, 2])).toBeNull();
-    for (const nonsense of [[2], [2, 1], ['1', '2'], 'x', [1.5, 2], [-1, 2]]) {
-      expect(protocolRangeOf(of({ protocols: nonsense }))).toEqual([1, 1]);
-    }
-  });
-
-  test('is shared by a newer peer that also supports the older versions', () => {
-    expect(speaks(1, 6)).toEqual({ ok: true });
-  });
-
-  test('with a version that this node does not support: refused with both ranges and the side to upgrade', () => {
-    expect(speaks(6, 7)).toEqual({
-      ok: false,
-      code: 'ERR_WRONG_PROTOCOL',
-      message:
-        'b speaks versions 6 to 7 of the protocol, this node versions 1 to 5: upgrade this node to the version of b',
-    });
-    expect(speaks(0, 0)).toMatchObject({
-      message: 'b speaks version 0 of the protocol, this node versions 1 to 5: upgrade b to the version of this node',
-    });
-  });
-});
 
 describe('a cluster that has finished its upgrade', () => {
   const says = (extra: Record<string, unknown>, given: Partial<Hello> = {}) =>
@@ -124,8 +89,6 @@ describe('a member of a formed cluster', () => {
   });
 
   const refused: [string, PeerRecord | undefined, Partial<Hello>, string, RegExp][] = [
-    ['an older protocol', undefined, { protocol: 0 }, 'ERR_WRONG_PROTOCOL', /upgrade b to the version of this node/],
-    ['a newer protocol', undefined, { protocol: 6 }, 'ERR_WRONG_PROTOCOL', /upgrade this node to the version of b/],
     [
       'another cluster',
       undefined,
@@ -182,13 +145,6 @@ describe('a member of a formed cluster', () => {
       /exists twice/,
     ],
     [
-      'a copy that runs the first release at the boot epoch of the member',
-      { bootEpoch: 5, start: [5, 'one'], indexes: {} },
-      {},
-      'ERR_MEMBER_REPLACED',
-      /exists twice/,
-    ],
-    [
       'a log that ends before what it acknowledged',
       { bootEpoch: 5, indexes: { 1: 101 } },
       {},
@@ -218,8 +174,7 @@ describe('a member of a formed cluster', () => {
         [3, 'one'],
         [5, 'next'],
       ],
-      // The number of the last handshake stays valid after a refusal, and after a start of the
-      // first release.
+      // The number of the last handshake stays valid after a refusal.
       [
         [2, 'one'],
         [5, 'next'],
@@ -234,9 +189,7 @@ describe('a member of a formed cluster', () => {
     }
   });
 
-  test('admits a member of the first release, which has no list of starts', () => {
-    expect(checkHello(context({ bootEpoch: 4, start: [4, 'one'], indexes: {} }), hello())).toEqual({ ok: true });
-    expect(checkHello(context({ bootEpoch: 4, indexes: {} }), hello())).toEqual({ ok: true });
+  test('admits a member of which no start is remembered', () => {
     const starts = [[5, 'one']];
     expect(checkHello(context({ bootEpoch: 4, indexes: {} }), hello({ extra: { starts } }))).toEqual({ ok: true });
   });
@@ -250,14 +203,13 @@ describe('a client', () => {
   const client = (given: Partial<Hello> = {}): Hello =>
     hello({ clusterId: null, name: 'web', peerId: 'p-web', id: '9', address: '', extra: { client: true }, ...given });
 
-  test('is admitted if it has the right protocol and no name of a member', () => {
+  test('is admitted if it has no name of a member', () => {
     expect(checkClient({ clusterId: '42', members: MEMBERS }, client())).toBeNull();
     expect(checkClient({ clusterId: '42', members: MEMBERS }, client({ clusterId: '42' }))).toBeNull();
     expect(checkClient({ clusterId: null, members: [] }, client())).toBeNull();
   });
 
   test.each([
-    [{ protocol: 6 }, 'ERR_WRONG_PROTOCOL'],
     [{ clusterId: '43' }, 'ERR_WRONG_CLUSTER'],
     [{ name: 'b' }, 'ERR_FORBIDDEN'],
     [{ peerId: 'p-b' }, 'ERR_FORBIDDEN'],

@@ -9,14 +9,14 @@ import { encodeJoined } from '../../../src/node/membership/join-frames.ts';
 import { JoinClient } from '../../../src/node/membership/join-client.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import type { DialFailure } from '../../../src/transport/dial-failure.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../../src/transport/handshake/protocol-range.ts';
 import type { Hello, Peer, PeerEvent, Transport } from '../../../src/transport/types.ts';
 
 type Refused = Extract<PeerEvent, { type: 'refused' }>;
 
 function helloOf(name: string, clusterId: string | null): Hello {
   const identity = { id: name.slice(1), name, peerId: `p${name}`, address: `${name}:1` };
-  return { ...identity, clusterId, bootEpoch: 1, http: '', pid: 1, protocol: PROTOCOL_VERSION, extra: {} };
+  return { ...identity, clusterId, bootEpoch: 1, http: '', pid: 1, protocol: PROTOCOL_RANGE[0], extra: {} };
 }
 
 function refusal(name: string, code: string, rest: Partial<Refused> = {}): Refused {

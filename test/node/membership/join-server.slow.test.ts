@@ -3,7 +3,7 @@
  */
 import { expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
-import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
+import { FIRST_FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { makeClusterMap } from '../../../src/node/records/cluster-map.ts';
 import { JoinServer } from '../../../src/node/membership/join-server.ts';
 import { decodeJoined, encodeJoin, type JoinedFrame, type JoinRole } from '../../../src/node/membership/join-frames.ts';
@@ -12,7 +12,7 @@ import type { MemberChangeHandler } from '../../../src/node/membership/member-ch
 import type { AuditEvent } from '../../../src/api/audit.ts';
 import { ownVersions } from '../../../src/node/types/versions.ts';
 import { TOKEN_CLOCK_TOLERANCE_MS } from '../../../src/transport/handshake/join-token.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../../src/transport/handshake/protocol-range.ts';
 import { agentKeyOf } from '../../../src/transport/handshake/proof.ts';
 import type { Peer, PeerCredential } from '../../../src/transport/types.ts';
 
@@ -20,7 +20,7 @@ const map = makeClusterMap([{ id: '1', name: 'n1', peerId: 'p1', address: 'n1:1'
 
 function peer(role: JoinRole, credential: PeerCredential, versions: object = {}): Peer {
   const identity = { id: '4', name: 'n4', address: 'n4:1' };
-  const rest = { clusterId: null, peerId: 'p4', bootEpoch: 1, http: '', pid: 1, protocol: PROTOCOL_VERSION };
+  const rest = { clusterId: null, peerId: 'p4', bootEpoch: 1, http: '', pid: 1, protocol: PROTOCOL_RANGE[0] };
   return {
     ...identity,
     hello: { ...identity, ...rest, extra: { join: role, role, ...versions } },
@@ -138,14 +138,4 @@ test('an agent gets the agent key, and no secret', async () => {
   const { ask } = desk(peer('agent', { type: 'token', role: 'agent', expiresMs: 9 }, ownVersions(2)), () => 0);
   const answer = await ask('agent');
   expect(answer?.invitation).toEqual({ map, agentKey: agentKeyOf('the secret of all of them') });
-});
-
-test('an agent of the first release with a token gets the secret until the upgrade is finished', async () => {
-  const older = peer('agent', { type: 'token', role: 'agent', expiresMs: 9 });
-  const before = desk(older, () => 0);
-  expect(await before.ask('agent')).toMatchObject({ invitation: { secret: 'the secret of all of them' } });
-  const after = desk(older, () => 0, undefined, FEATURE_LEVEL);
-  expect(await after.ask('agent')).toMatchObject({ error: { code: 'ERR_WRONG_PROTOCOL' }, invitation: null });
-  const withSecret = desk(peer('agent', { type: 'secret' }), () => 0, undefined, FEATURE_LEVEL);
-  expect(await withSecret.ask('agent')).toMatchObject({ error: null });
 });

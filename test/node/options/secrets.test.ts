@@ -36,7 +36,7 @@ describe('secretsIn', () => {
     const secrets = ['#1 secret of all', TWO];
     expect(secretsIn(list('"#1 secret of all"', TWO))).toEqual(secrets);
     expect(secretsIn(textOf(secrets)!)).toEqual(secrets);
-    // Version 0.1 has no lists, so this is its whole secret.
+    // Without the first line of a list, this is the whole secret.
     expect(secretsIn('#1 secret of all\n')).toEqual(['#1 secret of all']);
   });
 
@@ -44,7 +44,7 @@ describe('secretsIn', () => {
     ['lines of random text, as `openssl rand -base64 64` has', `${'a'.repeat(64)}\n${'b'.repeat(24)}`],
     ['a private key, whose first line everybody knows', PEM],
     ['a comment', `# the secret of production\n${ONE}`],
-  ])('takes a text with %s as one secret, like older versions', (_, text) => {
+  ])('takes a text with %s as one secret', (_, text) => {
     expect(secretsIn(text)).toEqual([text]);
     expect(secretCredential(text)).toEqual({ secret: text });
   });
@@ -59,11 +59,11 @@ describe('secretsIn', () => {
   });
 });
 
-test('a node proves the first secret, and accepts each one and the form of older versions', () => {
+test('a node proves the first secret, and accepts each one', () => {
   expect(secretCredential(ONE)).toEqual({ secret: ONE });
   expect(secretCredential([ONE, TWO])).toEqual({ secret: ONE, others: [TWO] });
   expect(secretCredential(list(ONE, TWO))).toEqual({ secret: ONE, others: [TWO] });
-  expect(secretCredential(` ${ONE}`)).toEqual({ secret: ONE, others: [` ${ONE}`] });
+  expect(secretCredential(` ${ONE}`)).toEqual({ secret: ONE });
 });
 
 test('the fingerprint of a secret is short, and the same on all nodes', () => {
@@ -142,8 +142,7 @@ describe('a secret that changes while the node runs', () => {
     const agent = new Credentials(store, { secret: null, joinToken: null, name: 'a1', logger });
     stageSecret(store, ONE);
     expect(agent.forgetSecret()).toBe(true);
-    // As long as the process runs, for members of the first release.
-    expect(agent.current()).toEqual({ secret: ONE });
+    expect(agent.current()).toEqual({ agentKey: agentKeyOf(ONE) });
     expect(agent.receive({ agentKeys: [agentKeyOf(ONE), agentKeyOf(TWO)] })).toBe(true);
     expect(agent.current()).toEqual({ agentKey: agentKeyOf(ONE), others: [agentKeyOf(TWO)] });
     expect(agent.receive({ agentKeys: ['made up by another agent'] })).toBe(true);

@@ -6,7 +6,7 @@ const SECRET = { type: 'secret' } as const;
 
 function peer(extra: Record<string, unknown>): Peer {
   const identity = { id: '1', name: 'a', address: 'a:1' };
-  const rest = { clusterId: '1', peerId: 'p', bootEpoch: 1, http: '', pid: 1, protocol: 1, extra };
+  const rest = { clusterId: '1', peerId: 'p', bootEpoch: 1, http: '', pid: 1, protocol: 5, extra };
   return {
     ...identity,
     hello: { ...identity, ...rest },

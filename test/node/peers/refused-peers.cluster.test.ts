@@ -14,7 +14,7 @@ import { createJoinToken, parseJoinToken } from '../../../src/transport/handshak
 import { agentKeyOf } from '../../../src/transport/handshake/proof.ts';
 import { createLibp2pTransport } from '../../../src/transport/libp2p/libp2p-transport.ts';
 import { memberId } from '../../../src/transport/libp2p/peer-id.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
+import { PROTOCOL_RANGE } from '../../../src/transport/handshake/protocol-range.ts';
 import type { Credential } from '../../../src/transport/types.ts';
 import { suiteDirectory } from '../../support/temporary-directory.ts';
 
@@ -57,7 +57,7 @@ async function dial(credential: Credential, extra: object): Promise<string> {
         bootEpoch: 1,
         http: '',
         pid: 1,
-        protocol: PROTOCOL_VERSION,
+        protocol: PROTOCOL_RANGE[0],
         extra: { ...extra },
       }),
       admit: () => ({ ok: true }),

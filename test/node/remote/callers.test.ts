@@ -16,7 +16,7 @@ import type { Hello, Peer, PeerCredential } from '../../../src/transport/types.t
 
 test.each([
   ['client', 'secret', null],
-  // Version 0.1 gives agents the secret. They pass on calls of anonymous callers.
+  // An agent may have the secret. It still passes on calls of anonymous callers.
   ['agent', 'secret', 'agents'],
   ['agent', 'agentKey', 'agents'],
 ] as const)('a %s with the credential %s has the principal %s', async (kind, type, principal) => {

@@ -16,7 +16,6 @@ function compare(voters: readonly NodeId[], learners: readonly NodeId[] = []) {
   const sent: NodeId[] = [];
   const reports: ReplicaDifference[] = [];
   const outvoted: number[] = [];
-  const protocols = new Map<NodeId, number>();
   let own: ComparedState | null = null;
   const comparison = new ReplicaComparison({
     id: 'n1',
@@ -26,7 +25,7 @@ function compare(voters: readonly NodeId[], learners: readonly NodeId[] = []) {
     messenger: new Messenger({
       env: { after: () => () => undefined },
       others: () => [],
-      hello: (id) => ({ protocol: 1, extra: { protocols: [1, protocols.get(id) ?? 4] } }),
+      hello: () => ({ protocol: 5, extra: {} }),
       leastProtocolOf,
       send: (to) => void sent.push(to),
     }),
@@ -37,9 +36,9 @@ function compare(voters: readonly NodeId[], learners: readonly NodeId[] = []) {
     own = { appliedIndex, time, digest: () => digest, sum: () => sum };
     comparison.entryApplied(own);
   };
-  const from = (id: NodeId, index: number, digest: string, ...more: unknown[]): void =>
-    comparison.frame(id, frame(1, index, digest, ...more));
-  return { comparison, members, protocols, sent, reports, outvoted, apply, from };
+  const from = (id: NodeId, index: number, digest: string, sum = 1, wantsAnswer = false): void =>
+    comparison.frame(id, frame(1, index, digest, sum, wantsAnswer));
+  return { comparison, members, sent, reports, outvoted, apply, from };
 }
 
 test('a digest goes to all other members', () => {
@@ -49,15 +48,14 @@ test('a digest goes to all other members', () => {
   expect(comparison.difference).toBeNull();
 });
 
-test('digests are taken by the time of the log too; an earlier release gets only those that it takes itself', () => {
-  const { protocols, sent, apply } = compare(['n1', 'n2', 'n3']);
-  protocols.set('n3', 3);
+test('digests are taken by the time of the log too', () => {
+  const { sent, apply } = compare(['n1', 'n2', 'n3']);
   apply(4096, 'a');
   apply(4097, 'b', { time: COMPARE_EVERY_MS - 1 });
   expect(sent.splice(0)).toEqual(['n2', 'n3']);
   apply(4098, 'c', { time: COMPARE_EVERY_MS });
   apply(4099, 'd', { time: COMPARE_EVERY_MS + 1 });
-  expect(sent).toEqual(['n2']);
+  expect(sent).toEqual(['n2', 'n3']);
 });
 
 test('a member at rest asks for digests after its start, after its last entry, and once a minute', () => {
@@ -96,8 +94,6 @@ test('a replica that has lost a record is outvoted by the sums, and equal again 
   const { comparison, outvoted, apply, from } = compare(['n1', 'n2', 'n3']);
   apply(4096, 'a', { sum: 5 });
   from('n2', 4096, 'a', 6);
-  // An earlier release sends no sum, so it decides nothing.
-  from('n3', 4096, 'a');
   expect([comparison.difference?.wrong, outvoted]).toEqual([null, []]);
   from('n3', 4096, 'a', 6);
   expect(outvoted).toEqual([4096]);

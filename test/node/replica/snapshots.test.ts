@@ -6,7 +6,7 @@ import { readErrorOf } from '../../../src/storage/shortage.ts';
 import type { StateStore } from '../../../src/storage/types.ts';
 import { encodeRecord, recordKey } from '../../../src/machine/record-table.ts';
 import { TABLES } from '../../../src/machine/tables.ts';
-import { pack, unpack } from '../../../src/base/msgpack.ts';
+import { unpack } from '../../../src/base/msgpack.ts';
 import { Snapshots } from '../../../src/node/replica/snapshots.ts';
 
 const configuration = { voters: ['1', '2'], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -135,7 +135,7 @@ it('learners get their snapshots two at a time and in order, unless they stop as
 });
 
 describe('several chunks in flight', () => {
-  const [RESUME, CHUNK, ACK] = [2, 3, 4];
+  const [CHUNK, ACK] = [3, 4];
   const fieldsOf = (frame: Uint8Array): unknown[] => unpack(frame, 1) as unknown[];
 
   async function begun(): Promise<[End, End]> {
@@ -150,14 +150,6 @@ describe('several chunks in flight', () => {
       frame[0] === ACK && [2, 3, 38].includes(fieldsOf(frame)[3] as number);
     expect(await exchange(sender, receiver, (frame) => (isLost(frame) ? null : frame))).toBe(20);
     expect([receiver.received.length, sender.ended]).toEqual([1, [{ index: 5, ok: true }]]);
-  });
-
-  it('are not sent to an earlier release, which names no room', async () => {
-    const [sender, receiver] = await begun();
-    const asBefore = (frame: Uint8Array): Uint8Array =>
-      frame[0] === RESUME ? Buffer.concat([Uint8Array.of(RESUME), pack(fieldsOf(frame).slice(0, 4))]) : frame;
-    expect(await exchange(sender, receiver, asBefore)).toBe(1);
-    expect(sender.ended).toEqual([{ index: 5, ok: true }]);
   });
 
   it('are not written after a lost one, where the next transfer continues', async () => {

@@ -127,7 +127,7 @@ class Member {
       address,
       http: '',
       pid: 1,
-      protocol: 1,
+      protocol: 5,
       extra: { bootstrap: bootstrap.facts() },
     });
     const transport = this.#world.network.createTransport({

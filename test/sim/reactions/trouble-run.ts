@@ -1,5 +1,4 @@
 /** Plays a plan once, with or without Kvorum's reactions, and measures it. */
-import { createRaft } from '../../../src/raft/raft.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import { SickHosts } from '../sick-hosts.ts';
@@ -61,7 +60,6 @@ export class TroubleRun {
       nodes: plan.members,
       network: { delayMs: (from, to) => 1 + hosts.delayMs(from, to) },
       writeMs: (name) => 2 + hosts.writeMs(name),
-      platform: (_, platform) => ({ ...platform, createCore: createRaft }),
     });
     const { nodes, time } = this.#cluster;
     for (const node of nodes) node.options = { ...node.options, keepLead: !hasReactions };

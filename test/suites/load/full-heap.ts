@@ -189,8 +189,8 @@ if (earlier !== null) {
     for (const node of first) {
       await node.stop();
       node.entry = PROGRAM;
-      await start(node);
     }
+    await Promise.all(first.map((node) => start(node)));
     await kvorum('upgrade', '--finish');
     const leader = await cluster.leader();
     const before = stored;

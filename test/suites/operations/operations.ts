@@ -9,9 +9,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { exitOnSignals } from '../../support/processes/leftovers.ts';
-import { hasCommit } from '../../support/processes/released-version.ts';
 import { CASES, chooseCases, runDrill, type CaseResult } from './damage-drill.ts';
-import { FORMER_RELEASE, runFormerManualDrill } from './former-manual-drill.ts';
 import { runManualDrill, type Task } from './manual-drill.ts';
 import { FAILOVER_MS, obstacle, runSteps, type StepResult } from './run.ts';
 import { chooseSteps, STEPS } from './steps.ts';
@@ -42,7 +40,6 @@ Exit code 0: each member was healthy within a minute of finding its damage, and 
 
 npm run operations -- manual [options]
 
-  --only WHICH    current: the pages from the installation to a restore; former: the upgrade of a cluster by those of 0.4.0
   --keep          keeps logs and data, and prints where they are
 `;
 const MAX_SHOWN = 10;
@@ -128,7 +125,6 @@ async function manual(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,
     options: {
-      only: { type: 'string' },
       keep: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
@@ -136,13 +132,6 @@ async function manual(args: string[]): Promise<number> {
   if (values.help) {
     say(USAGE);
     return 0;
-  }
-  const drills = Object.entries({ current: runManualDrill, former: runFormerManualDrill }).filter(
-    ([name]) => (values.only ?? name) === name,
-  );
-  if (drills.length === 0) throw new RangeError(`--only: "${values.only}" is neither current nor former`);
-  if (values.only !== 'current' && !hasCommit(FORMER_RELEASE)) {
-    throw new RangeError(`the history has no commit ${FORMER_RELEASE}: get it with \`git fetch --unshallow\``);
   }
   const task: Task = async (name, site, perform) => {
     const [startMs, before] = [performance.now(), site.commands];
@@ -153,10 +142,8 @@ async function manual(args: string[]): Promise<number> {
   };
   // The files of a failed drill stay.
   const files = temporary(true);
-  for (const [name, run] of drills) {
-    say(drillRow(['TASK', 'COMMANDS', 'DURATION']));
-    say(`\n${await run(path.join(files.directory, name), task)}\n`);
-  }
+  say(drillRow(['TASK', 'COMMANDS', 'DURATION']));
+  say(`\n${await runManualDrill(path.join(files.directory, 'manual'), task)}\n`);
   files.isKept = values.keep;
   return 0;
 }
@@ -201,7 +188,7 @@ async function main(): Promise<number> {
   return 1;
 }
 
-// Nodes end with this process, and the sources of the first release are removed at its exit.
+// Nodes end with this process, and the sources of the last release are removed at its exit.
 exitOnSignals();
 
 try {

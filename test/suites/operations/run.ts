@@ -1,7 +1,7 @@
 /** Runs steps on a cluster under load, and says for each what the services noticed. */
 import {
-  FIRST_RELEASE,
   hasCommit,
+  LAST_RELEASE,
   releasedVersion,
   type ReleasedVersion,
 } from '../../support/processes/released-version.ts';
@@ -54,9 +54,9 @@ export interface RunResult {
 
 /** Reason why the steps cannot run here; null if they can. */
 export function obstacle(steps: readonly Step[]): string | null {
-  if (!needsRelease(steps) || hasCommit(FIRST_RELEASE)) return Authority.missing();
+  if (!needsRelease(steps) || hasCommit(LAST_RELEASE.commit)) return Authority.missing();
   return (
-    `the history of this clone has no commit ${FIRST_RELEASE}, from which the upgrade starts: ` +
+    `the history of this clone has no commit ${LAST_RELEASE.commit}, from which the upgrade starts: ` +
     'get it with `git fetch --unshallow`, or choose other steps'
   );
 }
@@ -66,7 +66,7 @@ function needsRelease(steps: readonly Step[]): boolean {
 }
 
 export async function runSteps(options: RunOptions): Promise<RunResult> {
-  const released = needsRelease(options.steps) ? releasedVersion(FIRST_RELEASE) : null;
+  const released = needsRelease(options.steps) ? releasedVersion(LAST_RELEASE.commit) : null;
   const site = new Site(options.directory, new Authority(options.directory).trust());
   const atExit = (): void => released?.remove();
   process.on('exit', atExit);

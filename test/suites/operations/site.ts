@@ -37,8 +37,6 @@ export class Machine {
   readonly certFile: string;
   readonly keyFile: string;
   readonly dataDir: string;
-  /** Options that version 0.1 does not know. */
-  readonly #newOptions: readonly string[];
   #options: readonly string[];
 
   constructor(cluster: ProcessCluster, directory: string, name: string, ports: Ports) {
@@ -55,8 +53,12 @@ export class Machine {
     this.dataDir = file('data');
     const http = `127.0.0.1:${ports.http}`;
     const named = { name, dataDir: this.dataDir, http, secretFile: this.secretFile, members: '' };
-    this.#options = [...startArguments(named), '--listen', this.peer, '--http-token-file', this.tokenFile];
-    this.#newOptions = [
+    this.#options = [
+      ...startArguments(named),
+      '--listen',
+      this.peer,
+      '--http-token-file',
+      this.tokenFile,
       '--https',
       `127.0.0.1:${ports.https}`,
       '--tls-cert',
@@ -89,7 +91,7 @@ export class Machine {
   /** Starts this version, or the one whose command line is `entry`, and waits until it serves. */
   async start(entry: string | null = null): Promise<void> {
     const { process } = this;
-    process.args = entry === null ? [...this.#options, ...this.#newOptions] : this.#options;
+    process.args = this.#options;
     process.entry = entry ?? ENTRY;
     process.start();
     await process.ready(READY_TIMEOUT_MS);

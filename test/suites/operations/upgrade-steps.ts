@@ -1,4 +1,4 @@
-/** Steps of a rolling upgrade from the first release, there and back. */
+/** Steps of a rolling upgrade from the last release, there and back. */
 import type { Step, Week } from './week.ts';
 
 export const upgrade: Step = {
@@ -10,7 +10,7 @@ export const upgrade: Step = {
 
 export const downgrade: Step = {
   name: 'downgrade',
-  about: 'each node goes back to the first release',
+  about: 'each node goes back to the last release',
   needs: ['upgrade'],
   run: async ({ site, released }) => {
     for (const machine of site.machines) {

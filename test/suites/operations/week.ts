@@ -21,7 +21,7 @@ export interface Step {
 export interface Services {
   /** HTTP client of this version. */
   readonly orders: Service;
-  /** HTTP client of the first release, if the run has one. */
+  /** HTTP client of the last release, if the run has one. */
   readonly billing: Service;
   /** Client of the peer ports, which knows the cluster secret. */
   readonly stock: Service;
@@ -31,7 +31,7 @@ export class Week {
   readonly site: Site;
   readonly services: Services;
   readonly load: SteadyLoad;
-  /** Command line of the first release; null if no step runs it. */
+  /** Command line of the last release; null if no step runs it. */
   readonly released: string | null;
   /** Whether `orders` uses TLS. */
   secure = false;

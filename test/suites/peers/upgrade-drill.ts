@@ -1,4 +1,4 @@
-/** Clusters of earlier releases turn `voters` or `ephemeral` on, under load. */
+/** A cluster of the last release is upgraded to `voters`, or redeployed, under load. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import path from 'node:path';
@@ -7,21 +7,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
 import { Cluster } from '../../support/processes/node-cluster.ts';
 import { until } from '../../../src/lab/until.ts';
-import { releasedVersion } from '../../support/processes/released-version.ts';
+import { LAST_RELEASE, releasedVersion } from '../../support/processes/released-version.ts';
 import { builtProgram } from '../load/built-program.ts';
 import { checkVoters, found, type Stage } from './fleet-drills.ts';
 import { longestPause } from './write-probe.ts';
 
-/** Last release without the option. */
-const RELEASE = '7570615';
-/** Last release without `ephemeral`. */
-const RELEASE_WITH_VOTERS = 'b5c3880';
 /** Longer than the silence after which a vote moves. */
 const SILENCE_MS = 40_000;
 
 export async function upgrade(): Promise<void> {
   await using ends = new AsyncDisposableStack();
-  const released = ends.adopt(releasedVersion(RELEASE), (version) => version.remove());
+  const released = ends.adopt(releasedVersion(LAST_RELEASE.commit), (version) => version.remove());
   const releasedEntry = path.join(released.root, 'dist/cmd/kvorum.js');
   execFileSync(process.execPath, [path.join(released.root, 'scripts/bundle-command.ts'), path.dirname(releasedEntry)]);
   const cluster = ends.adopt(await Cluster.create({ nodes: 5 }), (each) => each.destroy());
@@ -81,7 +77,7 @@ export async function upgrade(): Promise<void> {
 /** The example of a release is replaced by today's in a rolling deploy, and the other way round. */
 export async function redeploy({ deployment, directory }: Stage): Promise<void> {
   using ends = new DisposableStack();
-  const { root } = ends.adopt(releasedVersion(RELEASE_WITH_VOTERS, 'examples/peers'), (version) => version.remove());
+  const { root } = ends.adopt(releasedVersion(LAST_RELEASE.commit, 'examples/peers'), (version) => version.remove());
   const [current, released] = [deployment.program, path.join(root, 'examples/peers/instance.ts')];
   deployment.env['BACKUP_TO'] = path.join(directory, 'backups');
   let writes = 0;

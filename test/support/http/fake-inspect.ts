@@ -155,6 +155,7 @@ export class FakeInspect implements Inspection {
       disk: { freeBytes: 42_949_672_960, sizeBytes: 64_424_509_440 },
       queues: { writes: 2, reads: 0, entries: 0 },
       unhealthy: {},
+      requests: [],
     };
     return {
       timeMs: NOW,

@@ -74,6 +74,9 @@ export class FakeMembers implements Members {
         appliedIndex: null,
         metadata: null,
         incarnation: null,
+        version: null,
+        featureLevel: null,
+        protocols: null,
       };
       this.#members.push(added);
       return answerOf(added);

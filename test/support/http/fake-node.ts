@@ -111,6 +111,9 @@ export class FakeNode extends PassedCalls implements KvorumNode {
     appliedIndex: 9,
     metadata: null,
     incarnation: null,
+    version: null,
+    featureLevel: null,
+    protocols: null,
   });
   readonly dht = new FakeDht(this.#enter);
   readonly inspect = new FakeInspect(this.#enter);

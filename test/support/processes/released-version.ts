@@ -9,11 +9,9 @@ import path from 'node:path';
 
 import type { Probed } from '../needs.ts';
 
-export const FIRST_RELEASE = '2c618b9';
-
 /** All releases, the oldest first. */
 export const RELEASES = [
-  { commit: FIRST_RELEASE, version: '0.1.0' },
+  { commit: '2c618b9', version: '0.1.0' },
   { commit: '637b3d1', version: '0.2.0' },
   { commit: '1899bae', version: '0.2.0' },
   { commit: 'ed32444', version: '0.3.0' },

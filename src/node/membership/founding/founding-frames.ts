@@ -49,8 +49,7 @@ export function encodePledgeRequest({
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeRequest(bytes: Uint8Array): PledgeRequest {
-  // A founder of 0.6.0 sends two fields, and founds as soon as it has the pledges.
-  const [round, isBinding, isFounding = isBinding, resumes, backup = null, isOrder] = unpackBody(bytes, 'pledge');
+  const [round, isBinding, isFounding, resumes, backup, isOrder] = unpackBody(bytes, 'pledge');
   if (!isCount(round) || typeof isBinding !== 'boolean' || !isTextOrNull(backup)) throw malformedFrame('pledge');
   const resumption = resumes === true ? { backup } : undefined;
   return { round, isBinding, isFounding: isFounding === true, resumption, isOrder: isOrder === true };
@@ -71,10 +70,7 @@ export function encodePledgeAnswer({
 
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodePledgeAnswer(bytes: Uint8Array): PledgeAnswer {
-  const [round, pledgedTo, objection, backups, delay = null, refusal = null, code, restores] = unpackBody(
-    bytes,
-    'pledge',
-  );
+  const [round, pledgedTo, objection, backups, delay, refusal, code, restores] = unpackBody(bytes, 'pledge');
   if (!isCount(round) || !isTextOrNull(pledgedTo) || !isTextOrNull(objection) || !isTextOrNull(backups))
     throw malformedFrame('pledge');
   if (!isTextOrNull(delay) || !isTextOrNull(refusal)) throw malformedFrame('pledge');

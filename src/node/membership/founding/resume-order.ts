@@ -10,9 +10,8 @@ import type { DialFailure } from '../../../transport/dial-failure.ts';
 import type { Hello, Peer, PeerEvent, Transport } from '../../../transport/types.ts';
 import type { Resumed } from '../../backup/mark-guard.ts';
 import { AddressTable, failureOf } from '../../peers/address-table.ts';
-import { fieldsOf, mayHaveLeader } from '../../peers/hello-fields.ts';
+import { fieldsOf } from '../../peers/hello-fields.ts';
 import { versionsOf } from '../../types/versions.ts';
-import { knowsEphemeral } from '../votes/vote-frames.ts';
 import {
   ASK_EVERY_MS,
   conflict,
@@ -126,7 +125,7 @@ export class ResumeOrder {
 
   #serving(): Serving | null {
     const members = [...this.#members.values()];
-    const { clusterId = null } = members.find((hello) => fieldsOf(hello).isServing ?? mayHaveLeader(hello)) ?? {};
+    const { clusterId = null } = members.find((hello) => fieldsOf(hello).isServing) ?? {};
     if (clusterId === null) return null;
     const first = members.find((hello) => hello.clusterId === clusterId && resumedIn(hello) !== null);
     return { clusterId, resumed: this.#hasOrdered && first ? { ...resumedIn(first)!, name: first.name } : null };
@@ -176,7 +175,7 @@ export class ResumeOrder {
     if (taken.length > 0)
       return `another \`kvorum found\` has reached ${taken.join(', ')}. If that command has ended, restart these instances`;
     const place = commonPlace(answers);
-    if (resumption?.restoresItself === true || answers.some(({ hello }) => fieldsOf(hello).resumes === undefined))
+    if (resumption?.restoresItself === true)
       return { place, featureLevel: Math.min(...answers.map(({ hello }) => versionsOf(hello).featureLevel)) };
     if (!isComplete && env.now() - this.#restoringMs < CLAIM_MS) return 'an instance claims the final backup';
     // Commands that run at the same time choose the same instance.
@@ -192,8 +191,7 @@ export class ResumeOrder {
 /** Returns the place of backups. Throws unless all instances have the same. */
 function commonPlace(answers: readonly (Peer & PledgeAnswer)[]): string {
   const advice = 'Run `kvorum found [BACKUP]` without --if-needed';
-  const places = answers.map(({ backups, hello, name }) => {
-    if (!knowsEphemeral(hello)) throw conflict(`${name} runs a release without final backups. ${advice}`);
+  const places = answers.map(({ backups, name }) => {
     if (backups === null) throw conflict(`${name} lacks the option backup, so it has no final backup. ${advice}`);
     return backups;
   });

@@ -24,9 +24,8 @@ export class OrderResult extends Error {
 }
 
 /**
- * Resolves with the cluster that serves. If no instance can resume, as in release 0.7.0, the
- * command restores the backup, and resolves with the result of `found`. Rejects as
- * `ResumeOrder.run`, or as the steps.
+ * Resolves with the cluster that serves. With `Resumption.restoresItself`, the command restores the
+ * backup, and resolves with the result of `found`. Rejects as `ResumeOrder.run`, or as the steps.
  */
 export async function foundIfNeeded<Founded>(steps: ResumptionSteps<Founded>, retries = 1): Promise<Founded | Serving> {
   const outcome = await steps.ask().catch((error: unknown) => error);

@@ -12,7 +12,7 @@ import type { NodeId } from '../../../raft/types.ts';
 import type { NodeContext } from '../../peers/node-context.ts';
 import type { Replica } from '../../replica/replica.ts';
 import type { MemberChangeHandler } from '../member-change-handler.ts';
-import { knowsVotes, type Phase, type Verdict, type VoteMessage, type VoteOptions } from './vote-frames.ts';
+import { type Phase, type Verdict, type VoteMessage, type VoteOptions } from './vote-frames.ts';
 import type { VoteKeeper } from './vote-keeper.ts';
 import { MIN_VOTERS } from './vote-plan.ts';
 
@@ -54,14 +54,12 @@ export class OwnVote {
 
   /** Why this member is not ready yet, or should not stop yet; null if it need not wait. */
   get reason(): string | null {
-    const { keeper, replica, transport } = this.#options;
+    const { keeper, replica } = this.#options;
     if (this.#phase === null || !keeper.isOn) return null;
     const { reason, index = 0 } = this.#verdict ?? {};
     if (reason === null && (this.#phase === 'closing' || replica.machine.appliedIndex >= index)) return null;
-    const { leader } = replica.softState;
-    if (leader === null) return this.#describeMajority();
-    const hello = transport.peer(leader)?.hello;
-    return hello !== undefined && !knowsVotes(hello) ? null : (reason ?? 'the leader has not answered yet');
+    if (replica.softState.leader === null) return this.#describeMajority();
+    return reason ?? 'the leader has not answered yet';
   }
 
   /** True if no leader will answer soon: there has been none for long, or most voters have left. */

@@ -43,16 +43,6 @@ export function voteOptionsOf(hello: Hello): VoteOptions {
   };
 }
 
-/** False for a peer of 0.5.0 or before, which would close the link at one of these frames. */
-export function knowsVotes({ extra }: Hello): boolean {
-  return extra['voters'] !== undefined;
-}
-
-/** False for a peer of 0.6.0 or before. It knows neither the phase `proven` nor final backups. */
-export function knowsEphemeral({ extra }: Hello): boolean {
-  return extra['ephemeral'] !== undefined;
-}
-
 const PHASES = ['joining', 'restarting', 'closing', 'proven'] as const;
 
 /** A time in which a member waits for the leader. `proven` is only a report, without an answer. */

@@ -11,7 +11,7 @@ import type { VoterView } from '../../replica/voter-view.ts';
 import type { MemberChangeHandler } from '../member-change-handler.ts';
 import { Attendance, MAX_STEP_MS } from './attendance.ts';
 import { isGone, planLearners } from './learner-plan.ts';
-import { knowsEphemeral, knowsVotes, voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
+import { voteOptionsOf, type VoteMessage, type VoteOptions } from './vote-frames.ts';
 import {
   isSpare,
   leavesForGood,
@@ -151,10 +151,7 @@ export class VoteKeeper {
             (isVoter ? judged : view.judge([...answering, id], 0)).some((one) => one.id === id && isFit(one)));
         },
         isClosing: this.#goodbyes.has(id),
-        isNewcomer:
-          hello === undefined
-            ? !this.#proven.has(id)
-            : knowsEphemeral(hello) && this.#proven.get(id) !== hello.bootEpoch,
+        isNewcomer: hello === undefined ? !this.#proven.has(id) : this.#proven.get(id) !== hello.bootEpoch,
         options: isLeader ? own : hello === undefined ? null : voteOptionsOf(hello),
         zone: zoneOf(id),
       };
@@ -196,13 +193,10 @@ export class VoteKeeper {
 
   /** Lets a closing leader hand over to a voter that stays. True while it has to do that. */
   #handOver(members: readonly MemberFacts[], { id: ownId }: RaftStatus): boolean {
-    const { electionTimeoutMs, env, replica, transport, voters } = this.#options;
+    const { electionTimeoutMs, env, replica, voters } = this.#options;
     if (!this.#goodbyes.has(ownId)) return false;
-    // A leader of 0.5.0 would let the other closing members leave with their votes.
-    const isLast = !members.some(({ isAnswering, isClosing, isLeader }) => isAnswering && isClosing && !isLeader);
     const stays = (id: NodeId): boolean =>
-      members.some(({ record, isClosing, steadyMs }) => record.id === id && !isClosing && steadyMs > 0) &&
-      (isLast || knowsVotes(transport.peer(id)!.hello));
+      members.some(({ record, isClosing, steadyMs }) => record.id === id && !isClosing && steadyMs > 0);
     const able = voters.candidates(0).filter(({ id, flaws }) => stays(id) && !flaws.includes('withdrawn'));
     const isOld = (id: NodeId): boolean => members.some(({ record, isNewcomer }) => record.id === id && !isNewcomer);
     const successor = able.find((one) => isFit(one) && isOld(one.id)) ?? able[0];

@@ -106,7 +106,7 @@ export class Repairer implements MemberPart {
     const lacksDonor = !hasDonor && (!isAwaited || now - marked.donorSeenMs >= DONOR_WAIT_MS);
     trust.setLacksDonor(lacksDonor);
     // A repair stops the member for its duration, so a member that must serve begins none.
-    const donors = trust.level === 'withdrawn' ? healthy.filter((id) => this.#freshTrustOf(id) !== undefined) : [];
+    const donors = trust.level === 'withdrawn' ? healthy : [];
     const haveAllAnswered =
       others.length > 0 ? others.every((id) => this.#freshTrustOf(id) !== undefined) : isAlone(replica);
     const hasWaited = (lacksDonor && haveAllAnswered) || now - marked.sinceMs >= DONOR_WAIT_MS;
@@ -182,13 +182,10 @@ export class Repairer implements MemberPart {
     return peer !== undefined && this.#options.now() - peer.atMs < TRUST_KEPT_MS ? peer : undefined;
   }
 
-  /**
-   * True if a member can do the work of this one. It cannot if it needs a snapshot to catch up. A
-   * member of an earlier release can, although it is no donor.
-   */
+  /** True if a member can do the work of this one. It cannot if it needs a snapshot to catch up. */
   #isHealthy(id: NodeId): boolean {
     const { messenger, replica } = this.#options;
-    if (!messenger.canSend(id, FRAME.trust)) return messenger.isLinked(id);
+    if (!messenger.isLinked(id)) return false;
     const peer = this.#freshTrustOf(id);
     return peer?.level === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
   }
@@ -246,12 +243,9 @@ export class Repairer implements MemberPart {
         `no healthy voter can lead during a repair: ${next}; see docs/operate/damaged-members.md`,
       );
     }
-    const next =
-      healthy.length > 0
-        ? 'the healthy members run an earlier release: upgrade one of them, or replace this member'
-        : isUsable
-          ? 'this member serves the records that it can verify'
-          : 'this member serves nothing until one returns';
+    const next = isUsable
+      ? 'this member serves the records that it can verify'
+      : 'this member serves nothing until one returns';
     logger.error(
       { node: name },
       `no member was found to repair the state from: ${next}; see docs/operate/damaged-members.md`,

@@ -201,8 +201,8 @@ export const members = inArea('members', [
     name: 'agent-is-given-the-secret',
     file: DESK,
     about: 'The data directory of an agent holds no secret of the cluster.',
-    find: "const isAgent = frame.role === 'agent' && !isFirstRelease(hello);",
-    replace: "const isAgent = frame.role === 'learner' && !isFirstRelease(hello);",
+    find: "const credential = frame.role === 'agent'",
+    replace: "const credential = frame.role === 'learner'",
   },
   {
     name: 'dead-voter-is-removed',

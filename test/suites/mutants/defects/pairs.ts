@@ -145,20 +145,6 @@ export const pairs = [
       replace: 'SILENT_HEARTBEATS = 200',
     },
     {
-      name: 'vouch-beside-an-older-release',
-      file: 'src/node/peers/messenger.ts',
-      about: 'No follower commits by itself while a linked member does not know vouches.',
-      find: 'this.others().every(',
-      replace: 'this.others().some(',
-    },
-    {
-      name: 'older-release-gets-a-vouched-read-index',
-      file: 'src/node/replica/message-sender.ts',
-      about: 'A member of an earlier release gets no read index that may never be reached.',
-      find: '      if (this.#mayBlockReads(message)) continue;\n',
-      replace: '',
-    },
-    {
       name: 'places-without-distance',
       file: PIPELINE,
       about: 'Members without distance send no further frames.',
