@@ -16,7 +16,7 @@ async function start() {
   const server = await startHttp(cluster.node('n1').node, { port: 0, maxEventLoopDelayMs: 60_000 });
   onTestFinished(() => server.close());
 
-  /** Lets virtual time pass until the response arrives. A refusal must be in the OpenAPI document. */
+  /** Lets virtual time pass until the response. The OpenAPI document must have each refusal. */
   async function call(method: string, path: string, body?: object): Promise<[status: number, body: unknown]> {
     const headers = { 'content-type': 'application/json' };
     const url = `${server.url}/v1/cluster/members${path}`;
