@@ -88,8 +88,7 @@ export async function call(connection: Connection, request: Request): Promise<An
   const [first] = failures;
   // An error of a node is more useful than "connection refused".
   const answered = failures.find((failure) => failure.code !== 'ERR_UNAVAILABLE') ?? first;
-  if (answered === undefined || answered.code === 'ERR_UNAVAILABLE')
-    throw outcome(noNode(failures.map(({ message }) => message)));
+  if (answered === undefined || answered.code === 'ERR_UNAVAILABLE') throw outcome(noNode(failures));
   throw outcome(answered);
 }
 

@@ -2,22 +2,26 @@
 import { KvorumError, messageOf } from '../../src/errors.ts';
 import { EXIT, exitCodeOf } from '../exit.ts';
 
-const EXPIRED = /CERT_HAS_EXPIRED|certificate has expired/u;
 const RENEWAL = 'renew the certificates with `kvorum init` and install its files, or correct the clock of this machine';
 
-/** `reasons`: the error of each node. */
-export function noNode(reasons: readonly string[]): KvorumError {
-  const hint = reasons.length === 0 ? 'no endpoint was given:' : 'is a cluster running?';
-  const advice = EXPIRED.test(reasons.join()) ? RENEWAL : `${hint} see \`kvorum local --help\``;
+function hasExpiredCertificate(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  return (error as NodeJS.ErrnoException).code === 'CERT_HAS_EXPIRED' || hasExpiredCertificate(error.cause);
+}
+
+/** `errors`: the error of each node. */
+export function noNode(errors: readonly unknown[]): KvorumError {
+  const hint = errors.length === 0 ? 'no endpoint was given:' : 'is a cluster running?';
+  const advice = errors.some(hasExpiredCertificate) ? RENEWAL : `${hint} see \`kvorum local --help\``;
   return new KvorumError(
     'ERR_UNAVAILABLE',
-    `no node of --endpoints could be reached: ${reasons.join('; ')} (${advice})`,
+    `no node of --endpoints could be reached: ${errors.map(messageOf).join('; ')} (${advice})`,
   );
 }
 
 /** Adds the advice of `noNode` to an error of the client library about an expired certificate. */
 export function explainCertificate(error: unknown): unknown {
-  if (!KvorumError.is(error) || !EXPIRED.test(error.message) || error.message.includes(RENEWAL)) return error;
+  if (!KvorumError.is(error) || !hasExpiredCertificate(error)) return error;
   const { code, message, outcome, details } = error;
   return new KvorumError(code, `${message} (${RENEWAL})`, { outcome, details, cause: error });
 }
@@ -30,7 +34,7 @@ export function isRefusal(error: unknown): error is KvorumError {
 /** Returns the error of a command that no node has served. A node that refuses is not down. */
 export function errorOfAll(errors: readonly unknown[]): KvorumError {
   const tooOld = errors.find((error) => KvorumError.is(error, 'ERR_WRONG_PROTOCOL'));
-  return errors.find(isRefusal) ?? tooOld ?? noNode(errors.map(messageOf));
+  return errors.find(isRefusal) ?? tooOld ?? noNode(errors);
 }
 
 /**

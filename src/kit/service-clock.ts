@@ -59,13 +59,10 @@ export class ServiceClock {
   }
 
   /** Compares the clock with that of the cluster. Called at each join and renewal of the lease. */
-  set(reading: ClockReading): void {
+  set({ time, clockMs }: ClockReading): void {
     const monotonic = this.#own.now();
     const own = this.#own.wallNow();
     const current = this.now();
-    // A node of an earlier release reports only state-machine time. That time stays ahead for good
-    // once the clock of a leader was ahead, so it is only an upper bound.
-    const { time, clockMs = Math.min(time, current) } = reading;
     // State-machine time confirms the own clock if the members' clocks were set back.
     const isConfirmed = agree(own, clockMs) || agree(own, time);
     if (!isConfirmed && this.isSet && !agree(clockMs, current)) {

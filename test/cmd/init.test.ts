@@ -273,5 +273,6 @@ test("the ends of the admin's token and of the certificates name kvorum init", a
     expect.stringMatching(/^root.token expires on .*`kvorum init`/u),
     expect.stringMatching(/^root.token has expired on .*`kvorum init`/u),
   ]);
-  expect(noNode(['https://n1: CERT_HAS_EXPIRED']).message).toContain('`kvorum init`');
+  const cause = Object.assign(new Error('certificate has expired'), { code: 'CERT_HAS_EXPIRED' });
+  expect(noNode([new Error('https://n1 cannot be reached', { cause })]).message).toContain('`kvorum init`');
 });

@@ -9,8 +9,8 @@ const START_MS = 1_700_000_000_000;
 /** Errors of the clocks in hours, for a while. */
 interface Phase {
   readonly own: number;
-  /** Clock of the cluster. Null for a node of an earlier release. Absent: no node answers. */
-  readonly cluster?: number | null;
+  /** Clock of the cluster. Absent: no node answers. */
+  readonly cluster?: number;
   /** State-machine time. Default: the clock of the cluster. */
   readonly state?: number;
   readonly lastsMs?: number;
@@ -31,7 +31,7 @@ function errorAfter(phases: readonly Phase[]): number {
     for (const stepMs of [0, lastsMs]) {
       now += stepMs;
       if (cluster === undefined) continue;
-      clock.set({ time: timeWith(state), ...(cluster !== null && { clockMs: timeWith(cluster) }) } as never);
+      clock.set({ time: timeWith(state), clockMs: timeWith(cluster) });
     }
   }
   return (clock.environment.wallNow() - timeWith(0)) / HOUR;
@@ -55,15 +55,6 @@ test.each<[string, Phase[]]>([
       { ...RIGHT, state: 72 },
     ],
   ],
-  ['starts ahead of old nodes', [{ own: 72, cluster: null }]],
-  [
-    'jumps behind old nodes',
-    [
-      { own: 0, cluster: null },
-      { own: -72, cluster: null, lastsMs: 5 * HOUR },
-    ],
-  ],
-  ['is right, and old nodes had a leader that was ahead', [{ own: 0, cluster: null, state: 72, lastsMs: 5 * HOUR }]],
 ])('the time of a service is right if the clock of its machine %s', (_, phases) => {
   expect(errorAfter(phases)).toBe(0);
 });

@@ -5,7 +5,7 @@ import { endOf, joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
 import { parseEntryKey, type EntryKey } from './event-entry.ts';
 import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
-import type { StoredPosition } from './subscriber/stored-progress.ts';
+import { readSubscriberPositions } from './subscriber-positions.ts';
 import { changeHistory, topicsOf } from './versions/stored-versions.ts';
 import { withoutEvents } from './versions/handler-history.ts';
 
@@ -37,20 +37,15 @@ export interface ParkedInfo {
 /** Reads the subscribers of a topic, ordered by name. */
 export async function listSubscribers(client: Client, topic: string): Promise<SubscriberInfo[]> {
   const keys = new TopicKeys(topic);
-  const positions = new Map<string, Map<number, number>>();
-  for await (const { key, value } of client.with(json<StoredPosition>()).entries({ prefix: keys.allPositions })) {
-    const [name, shard] = key.slice(keys.allPositions.length).split('/') as [string, string];
-    const shards = positions.get(name) ?? new Map<number, number>();
-    positions.set(name, shards.set(Number(shard), value.position));
-  }
+  const positions = await readSubscriberPositions(client, topic);
   const waiting = new Map(Array.from(positions.keys(), (name) => [name, 0]));
   for await (const { shard, position: last, count } of entriesOf(client, keys)) {
     for (const [name, shards] of positions) {
-      const processed = shards.get(shard) ?? 0;
+      const processed = shards[shard]!;
       if (last > processed) waiting.set(name, waiting.get(name)! + Math.min(count, last - processed));
     }
   }
-  return Array.from(waiting, ([name, events]) => ({ topic, service: decodeURIComponent(name), waiting: events }));
+  return Array.from(waiting, ([service, events]) => ({ topic, service, waiting: events }));
 }
 
 /** Joins the subscribers of several cells: one for each topic and service. */

@@ -8,7 +8,6 @@
  */
 import { REAL_ENVIRONMENT } from '../../../base/environment.ts';
 import { missing, type Client } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
 import { endOf, joined, ServiceKeys } from '../../keys.ts';
 import { BATCH_ROWS } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
@@ -17,7 +16,7 @@ import { describeOpenRun } from '../record/describe-run.ts';
 import { readRun, type ServiceRun } from '../record/read-run.ts';
 import type { RunDescription } from '../record/run-description.ts';
 import { RUN_FORMAT, startFields, type RunRecord } from '../records.ts';
-import { awaitAnswer, newRequest, NO_SUCH_RUN, putJson, refusalError, repairRun } from '../repair/repair-calls.ts';
+import { awaitAnswer, newRequest, putJson, refusalError, repairIfExists, repairRun } from '../repair/repair-calls.ts';
 import type { RepairResult, RepairSettings } from '../repair/repair-calls.ts';
 import type { Repair } from '../repair/repair-request.ts';
 import { conflict } from '../repair/repair-rules.ts';
@@ -53,11 +52,8 @@ export async function repairAcceptedRun(
   settings: RepairSettings,
 ): Promise<RepairResult> {
   const client = await clientOf(run.id);
-  try {
-    return await repairRun(client, run, repair, settings);
-  } catch (error) {
-    if (!KvorumError.is(error, 'ERR_NOT_FOUND') || !error.message.endsWith(NO_SUCH_RUN)) throw error;
-  }
+  const repaired = await repairIfExists(client, run, repair, settings);
+  if (repaired !== null) return repaired;
   const record = await queuedRecord(clientOf, run, true);
   if (record !== null && repair.action !== 'cancel')
     throw refusalError(run, repair.action, conflict(`it waits for its turn in ${record.parent!.flow}`));

@@ -75,8 +75,6 @@ const MAX_NOTE_BYTES = 500;
 const MAX_REQUESTS = 20;
 /** Number of attempts if the run ends or starts between the read and the commit. */
 const MAX_ATTEMPTS = 3;
-/** Ends the message of the error for an unknown run. */
-export const NO_SUCH_RUN = 'has no such run';
 
 /**
  * Stores a request, and waits for the answer of the run's owner. Rejects with ERR_NOT_FOUND if the
@@ -89,6 +87,18 @@ export async function repairRun(
   repair: Repair,
   settings: RepairSettings,
 ): Promise<RepairResult> {
+  const result = await repairIfExists(client, run, repair, settings);
+  if (result !== null) return result;
+  throw refusalError(run, repair.action, { code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
+}
+
+/** Like `repairRun`, but resolves with null if the run is unknown. */
+export async function repairIfExists(
+  client: RepairClient,
+  run: ServiceRun,
+  repair: Repair,
+  settings: RepairSettings,
+): Promise<RepairResult | null> {
   const { startedAt, keylessStep, environment = REAL_ENVIRONMENT } = settings;
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
@@ -99,7 +109,7 @@ export async function repairRun(
     // Before the description, so that the guard of the commit covers it.
     const entry = await client.get(action === 'restart' ? keys.finished(run.flow, run.id) : keys.run(run.flow, run.id));
     const description = await readRun(client, run);
-    if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} ${NO_SUCH_RUN}` });
+    if (description === null) return null;
     if (startedAt !== undefined && startedAt !== description.startedAt) break;
     if (keylessStep !== undefined && !isKeylessStop(description.stop, keylessStep)) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
