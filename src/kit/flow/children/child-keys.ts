@@ -36,8 +36,8 @@ export const SIGNAL_PART = 'signal/';
 export const END_PART = 'end';
 
 /**
- * A message that is no JSON. Released versions cannot read such a run, and so leave it alone: they
- * would end a parent without its children, and a child without telling its parent.
+ * A message that is no JSON, stored in each parent and child. An owner, also one of 0.10.0, deletes
+ * the keys of a run's children only if the run has it.
  */
 export const BARRIER_PART = 'm/+';
 /** Short enough for the error of `JSON.parse` to quote all of it. */

@@ -402,10 +402,7 @@ export class Journal {
     else this.#unwritten.set(this.#lossesKey, String(this.losses));
   }
 
-  /**
-   * The run is a parent or a child, so releases without child runs must not execute it. The next
-   * commit writes a key that makes them leave it alone: see `BARRIER_PART`.
-   */
+  /** Called before the run starts children. The next commit writes `BARRIER_PART`. */
   barOlderVersions(): void {
     if (!this.#hasBarrier) this.#unwritten.set(this.key + BARRIER_PART, BARRIER_TEXT);
     this.#hasBarrier = true;

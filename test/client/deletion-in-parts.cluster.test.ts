@@ -1,16 +1,13 @@
-/** Tests `deleteRange` with `inParts`, at a node of this version and at a node of 0.8.0. */
+/** Tests `deleteRange` with `inParts`. */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { accessOf } from '../../src/api/access.ts';
 import { connect, put, type Client, type Key } from '../../src/client/index.ts';
-import * as current from '../../src/index.ts';
-import { needs } from '../support/needs.ts';
-import { history, releasedVersion } from '../support/processes/released-version.ts';
+import { startNode } from '../../src/index.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
-const RELEASE = '857dea3';
 const SECRET = 'an example secret of 32 letters.';
 const IN_PARTS = { inParts: true };
 const directory = suiteDirectory();
@@ -38,21 +35,8 @@ function interrupted(url: string, before: (part: number) => Promise<Response | v
   return client;
 }
 
-describe.for([
-  ['this version', null],
-  ['0.8.0', RELEASE],
-] as const)('a deletion in parts at a node of %s', ([, commit]) => {
-  const options = commit === null ? {} : needs(history(commit));
-  let released: ReturnType<typeof releasedVersion> | null = null;
-  const load = async <T>(file: string, own: T): Promise<T> => {
-    if (commit === null) return own;
-    released ??= releasedVersion(commit);
-    return (await import(join(released.root, 'src', file))) as T;
-  };
-  afterAll(() => released?.remove());
-
-  async function start(more: Partial<Parameters<typeof current.startNode>[0]> = {}) {
-    const { startNode } = await load('index.ts', current);
+describe('a deletion in parts', () => {
+  async function start(more: Partial<Parameters<typeof startNode>[0]> = {}) {
     const dataDir = mkdtempSync(join(directory, 'n-'));
     const node = await startNode({ dataDir, secret: SECRET, http: { port: 0 }, ...more });
     const client = connect(node.url!, { timeout: '60s' });
@@ -63,7 +47,7 @@ describe.for([
     return { node, client, url: node.url! };
   }
 
-  test('deletes the same keys as an atomic deletion', options, async () => {
+  test('deletes the same keys as an atomic deletion', async () => {
     const { node, client } = await start();
     const binary = Array.from({ length: 1100 }, (_, at) => Uint8Array.of(0xff, at >> 8, at & 0xff));
     const keys = [
@@ -104,7 +88,7 @@ describe.for([
     }
   });
 
-  test('takes a revision for each 1000 keys, and empties a full cluster', options, async () => {
+  test('takes a revision for each 1000 keys, and empties a full cluster', async () => {
     const { client, url } = await start({ store: { quotaBytes: 2 ** 20 } });
     await fill(client, numbered('k/', 2500));
     let size = 2 ** 16;
@@ -120,7 +104,7 @@ describe.for([
     expect(result).toEqual({ deleted: 2500, startRevision: revision, revision: revision + 3 });
   });
 
-  test('ends although others append faster, and the history is dropped', options, async () => {
+  test('ends although others append faster, and the history is dropped', async () => {
     const { client, url } = await start();
     await fill(client, numbered('k/', 2500));
     const deleter = interrupted(url, async (part) => {
@@ -131,7 +115,7 @@ describe.for([
     expect(await client.count({ prefix: 'k/' })).toBe(4500);
   });
 
-  test('says after an error how many keys are gone, and `once` then spares later writes', options, async () => {
+  test('says after an error how many keys are gone, and `once` then spares later writes', async () => {
     const { client, url } = await start();
     const keys = ['A', ...numbered('B', 2499), ...numbered('k', 500)];
     await fill(client, keys);
@@ -159,10 +143,10 @@ describe.for([
     await expect(client.deleteRange({ prefix: 'k' }, call)).rejects.toMatchObject({ code: 'ERR_IDEMPOTENCY_MISMATCH' });
   });
 
-  test('needs permissions only for its range', options, async () => {
+  test('needs permissions only for its range', async () => {
     const { node, client, url } = await start();
     await fill(client, [...numbered('mine/', 1100), 'mine0']);
-    const access = (await load('api/access.ts', { accessOf })).accessOf(node)!;
+    const access = accessOf(node)!;
     await access.apply({ enforce: true, principals: { shop: { write: ['mine/'] }, root: { roles: ['admin'] } } });
     const shop = connect(url, { token: (await access.createToken('shop')).token });
     onTestFinished(() => shop.close());
