@@ -13,11 +13,10 @@ import { encodeProposal, stampTime } from '../src/machine/command.ts';
 import { Machine } from '../src/machine/machine.ts';
 import type { Once, Operation } from '../src/machine/types.ts';
 import { clusterIdBytes, decodeMessage, MessageEncoder } from '../src/node/replica/wire.ts';
-import type { Entry } from '../src/raft/types.ts';
+import { GROUP, type Entry } from '../src/raft/types.ts';
 import { openLevelStore } from '../src/storage/leveldb/level-store.ts';
-import type { GroupStore, Store } from '../src/storage/types.ts';
+import type { ReplicaStore, Store } from '../src/storage/types.ts';
 
-const GROUP = 1;
 const CLUSTER_ID = '1';
 const KEYS = 100_000;
 const VALUE_BYTES = 256;
@@ -45,7 +44,6 @@ export interface StageFigures {
 
 interface Member {
   readonly store: Store;
-  readonly group: GroupStore;
   readonly machine: Machine;
 }
 
@@ -90,7 +88,6 @@ export async function measureStages({ folder, batch, batches }: StageOptions): P
     clock.start();
     const parts = encoder.encode({
       type: 'Append',
-      group: GROUP,
       from: '1',
       to: '2',
       term: 1,
@@ -129,24 +126,23 @@ export async function measureStages({ folder, batch, batches }: StageOptions): P
 
 async function openMember(directory: string): Promise<Member> {
   const store = await openLevelStore({ directory });
-  const group = store.group(GROUP);
-  const machine = new Machine(group.state);
+  const machine = new Machine(store.state);
   machine.restored();
-  return { store, group, machine };
+  return { store, machine };
 }
 
 /** Opens the client session of the puts. */
 async function begin(...members: readonly Member[]): Promise<{ applied: string }> {
   const data = encode({ type: 'leaseGrant', ttlMs: 86_400_000, owner: null }, null);
   let applied = '';
-  for (const { store, group, machine } of members) {
+  for (const { store, machine } of members) {
     const entry: Entry = { index: 1, term: 1, kind: 'command', data };
-    group.log.append([entry]);
+    store.log.append([entry]);
     await commit(store);
     const result = machine.apply(entry);
     if (result === null || !result.ok || !('type' in result) || result.type !== 'lease') throw new Error('no lease');
     applied = result.id;
-    seal(group, machine);
+    seal(store, machine);
   }
   return { applied };
 }
@@ -155,8 +151,8 @@ function encode(operation: Operation, once: Once | null): Uint8Array {
   return encodeProposal({ version: 1, group: GROUP, time: 0, principal: null, authRevision: 0, once, operation });
 }
 
-async function take({ store, group, machine }: Member, entries: readonly Entry[], clock: StageClock): Promise<void> {
-  const { log, state } = group;
+async function take({ store, machine }: Member, entries: readonly Entry[], clock: StageClock): Promise<void> {
+  const { log, state } = store;
   clock.start();
   log.append(entries);
   clock.end('append');
@@ -168,11 +164,11 @@ async function take({ store, group, machine }: Member, entries: readonly Entry[]
   await commit(store);
   clock.start();
   for (const entry of entries) machine.apply(entry);
-  seal(group, machine);
+  seal(store, machine);
   clock.end('apply');
 }
 
-function seal({ state }: GroupStore, machine: Machine): void {
+function seal({ state }: ReplicaStore, machine: Machine): void {
   machine.writeMeta();
   state.seal({ index: machine.appliedIndex, term: machine.appliedTerm });
   machine.takeEffects();

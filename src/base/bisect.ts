@@ -14,3 +14,12 @@ export function bisect(low: number, high: number, isBefore: (at: number) => bool
   }
   return low;
 }
+
+/**
+ * Returns the last position for which `holds`, by binary search, or 0 if there is none. `holds`
+ * must be true for all positions before that one.
+ */
+export function lastUpTo(count: number, holds: (at: number) => boolean): number {
+  const last = count - 1;
+  return last < 0 || holds(last) ? last : bisect(1, last, holds) - 1;
+}

@@ -1,5 +1,5 @@
 /**
- * Vocabulary of the key-value core: etcd's data model (one revision counter for each group, MVCC
+ * Vocabulary of the key-value core: etcd's data model (one revision counter, MVCC
  * history) in plain data.
  */
 import type { ErrorCode } from '../errors.ts';

@@ -1,5 +1,5 @@
 /**
- * Replicated state machine of one group: applies committed entries in log order. Pure and
+ * Replicated state machine: applies committed entries in log order. Pure and
  * synchronous. The same log gives the same records, byte for byte, on every replica, however often
  * it restarts.
  *
@@ -31,7 +31,7 @@ import type { LocalOptions } from '../kv/store-reader.ts';
 import type { CommandRefusal, RecordView, TxnContext, TxnStep } from '../kv/types.ts';
 import type { At } from '../lock/types.ts';
 import { decodeConfiguration } from '../raft/configuration.ts';
-import type { Configuration, GroupId } from '../raft/types.ts';
+import type { Configuration } from '../raft/types.ts';
 import { COMMAND_KINDS, decodeCommand, featureLevelOf, featureNameOf, type DecodedCommand } from './command.ts';
 import { Coordinator } from './coordinator.ts';
 import { digestOf } from './digest.ts';
@@ -73,8 +73,6 @@ const MAX_TIME = 8.64e15;
 const NO_DATA = new Uint8Array(0);
 
 export interface MachineOptions extends LocalOptions {
-  /** Group whose commands are accepted; others fail an invariant. Default: not checked. */
-  readonly group?: GroupId;
   /**
    * Initial setting of an empty state, the same on all replicas. Stored with the state. Default
    * 100,000.
@@ -116,7 +114,6 @@ export class Machine {
   readonly #coordinator: Coordinator;
   readonly #txnContext: TxnContext;
   readonly #view: RecordView;
-  readonly #group: GroupId | null;
   #restoredMeta: MetaRecord | null = null;
   #ready = false;
   /** Revision before the entry that is being applied; null between two entries. */
@@ -144,7 +141,6 @@ export class Machine {
 
   constructor(view: RecordView, options: MachineOptions = {}) {
     this.#view = view;
-    this.#group = options.group ?? null;
     const { keepRevisions, keepMs, quotaBytes } = options;
     const settings = {
       ...(keepRevisions === undefined ? {} : { keepRevisions }),
@@ -320,8 +316,7 @@ export class Machine {
 
   *#command({ index, term, data }: AppliedEntry): Sliced<CommandResult> {
     const command = decodeCommand(data);
-    const { group, time, once } = command;
-    invariant(this.#group === null || group === this.#group, `a command of group ${group} is in another group's log`);
+    const { time, once } = command;
     // A time that no clock can show is ignored: sums with it would not be exact.
     if (time > this.#time && time <= MAX_TIME) {
       if (this.#time === 0) this.#numberOffset = numberOffset(time, this.#featureLevel);

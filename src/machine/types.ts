@@ -3,7 +3,7 @@
  */
 import type { Lease } from '../kv/leases.ts';
 import type { Holder, LockEffect, LockKind } from '../lock/types.ts';
-import type { Configuration, EntryKind, GroupId } from '../raft/types.ts';
+import type { Configuration, EntryKind } from '../raft/types.ts';
 import type { ShardEffect } from '../shard/types.ts';
 import type { Operation } from './operations.ts';
 
@@ -16,7 +16,7 @@ export type { CommandResult } from './result.ts';
  */
 export interface Command {
   readonly version: 1;
-  readonly group: GroupId;
+  readonly group: number;
   /**
    * Wall clock of the leader, milliseconds since the epoch. State-machine time is max(previous,
    * this).

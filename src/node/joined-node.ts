@@ -98,8 +98,6 @@ export interface NodePlatform extends Platform {
 }
 
 export interface JoinedNodeOptions {
-  /** Number of the Raft group. */
-  readonly group: number;
   readonly map: ClusterMap;
   readonly history: PeerHistory;
   readonly copies: CopyReports;
@@ -128,9 +126,9 @@ export interface JoinedNodeOptions {
 }
 
 export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
-  const { group, map, history, replica, runtime } = options;
+  const { map, history, replica, runtime } = options;
   const { backup, limits, logger, metadata, name, store: storeSettings, gossip, timing } = runtime.options;
-  const context = runtime.context(map.clusterId, group, options.staged);
+  const context = runtime.context(map.clusterId, options.staged);
   const { env, identity, transport } = context;
   const { bootEpoch } = identity;
   const send = (to: string, channel: Channel, parts: readonly Uint8Array[]): boolean =>
@@ -281,7 +279,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
         ...backupSecretOf(runtime.credentials.secrets),
       }),
       replica,
-      state: runtime.store.group(group).state,
+      state: runtime.store.state,
       confirm: (call) => services.confirm(call),
     }),
     lastBackup,
@@ -321,7 +319,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       env,
       replica,
       store: runtime.store,
-      group: runtime.store.group(group),
     }),
     transfer: new Transfer({ env, replica, bootEpoch, voters, hosts, send }),
     members,

@@ -4,6 +4,7 @@ import { SICKNESSES } from '../api/sicknesses.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
 import { LiveMetrics } from '../base/live-metrics.ts';
 import { tableUsage } from '../machine/table-usage.ts';
+import { GROUP } from '../raft/types.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { StallMonitor } from './health/stall-monitor.ts';
@@ -57,7 +58,7 @@ const NO_REFUSALS = {
 /** Registers Kvorum's metrics, all named `kvorum_…`, in `registry`. */
 export function registerMetrics(registry: Registry, sources: MetricsSources): void {
   const { comparison, lastBackup, replica, services, store, transport, remote } = sources;
-  const group = String(replica.group);
+  const group = String(GROUP);
   const metrics = new LiveMetrics(registry);
   const gauge = (name: string, help: string, value: () => number): void => {
     metrics.gauges(name, help, ['group'], (report) => report({ group }, value()));
@@ -207,12 +208,8 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     'Bytes of the memory budget that callers occupy. At the capacity, large answers wait.',
     () => budget.usedBytes,
   );
-  gauge('kvorum_log_bytes', 'Bytes of log entries kept.', () => store.group(replica.group).log.bytes);
-  gauge(
-    'kvorum_overlay_bytes',
-    'Bytes applied and not yet flushed to disk.',
-    () => store.group(replica.group).state.overlayBytes,
-  );
+  gauge('kvorum_log_bytes', 'Bytes of log entries kept.', () => store.log.bytes);
+  gauge('kvorum_overlay_bytes', 'Bytes applied and not yet flushed to disk.', () => store.state.overlayBytes);
 
   registerShardMetrics(registry, () => coordinator().shards.table, kv);
 

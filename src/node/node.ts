@@ -7,7 +7,7 @@ import type { Budget } from '../base/budget.ts';
 import { KvorumError, messageOf } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { parseMembers } from '../machine/members.ts';
-import type { NodeId } from '../raft/types.ts';
+import { GROUP, type NodeId } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
 import { flushApplied, handOver, reportEarlyStop, sayGoodbye, until, withDisk } from './shutdown.ts';
@@ -89,8 +89,6 @@ import type {
   Written,
 } from '../api/kvorum-node.ts';
 
-/** Number of the cluster's one Raft group. Every stored key and every message contains it. */
-const GROUP = 1;
 /** Interval of `MemberPart.tick`. A multiple of `KEEPER_EVERY_MS`, so that both share wake-ups. */
 const TICK_EVERY_MS = 200;
 const DRAIN_TIMEOUT_MS = 2000;
@@ -240,7 +238,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       woke: (lateMs) => this.#joined?.hosts.meter.woke(lateMs),
       failed: (error) => this.#stopped(error),
     });
-    this.#startup = new Startup(runtime, GROUP, () => this.#commitLater(true));
+    this.#startup = new Startup(runtime, () => this.#commitLater(true));
   }
 
   get #options(): ResolvedOptions {
@@ -433,7 +431,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   #openPeerPort(): Promise<PeerPort> {
     return openPeerPort({
-      group: GROUP,
       runtime: this.#runtime,
       startup: this.#startup,
       agents: this.#agents,
@@ -478,7 +475,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   }
 
   async #enter(): Promise<void> {
-    const { failure } = this.#runtime.store.group(GROUP).state;
+    const { failure } = this.#runtime.store.state;
     if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
     this.#startup.checkMark();
     const { markGuard } = this.#startup;
@@ -486,7 +483,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const { admission, copies, history } = await this.#openPeerPort();
     const map = await this.#startup.enter();
     const replica = await openReplica({
-      group: GROUP,
       clusterId: map.clusterId,
       runtime: this.#runtime,
       loop: this.#loop,
@@ -497,12 +493,11 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const { mark, isUsable } = replica.trust;
     if (!isUsable && isAlone(replica)) throw lostAlone(mark!.reason);
     tickClock(this.#runtime, replica);
-    this.#loop.add(replica);
+    this.#loop.attach(replica);
     const fail = (error: KvorumError): void => {
       if (this.#closing === null) this.#loop.fail(error);
     };
     const joined = createJoinedNode({
-      group: GROUP,
       map,
       history,
       copies,
@@ -699,7 +694,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#loop.stop(new KvorumError('ERR_CLOSED', 'the node is closed'));
       const { store } = this.#runtime;
       await withDisk(env, store, async (hung) => {
-        if (joined !== null && this.#failure === null) await Promise.race([flushApplied(store, GROUP, warn), hung]);
+        if (joined !== null && this.#failure === null) await Promise.race([flushApplied(store, warn), hung]);
         this.#remote.close();
         await this.#runtime.closePeers();
         if (this.#isTentative) await this.#startup.markGuard!.withdraw();

@@ -6,13 +6,13 @@ import { raftOptions } from './replica/raft-options.ts';
 import { StateTrust } from './replica/repair/state-trust.ts';
 import { Replica } from './replica/replica.ts';
 
-export interface OpenReplicaOptions extends Pick<PeerPortOptions, 'group' | 'joined' | 'parts' | 'runtime' | 'staged'> {
+export interface OpenReplicaOptions extends Pick<PeerPortOptions, 'joined' | 'parts' | 'runtime' | 'staged'> {
   readonly clusterId: string;
   readonly loop: Loop;
 }
 
 export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
-  const { clusterId, group, joined, loop, parts, runtime } = options;
+  const { clusterId, joined, loop, parts, runtime } = options;
   const { clock, env, identity, store, transport } = runtime;
   const { limits, logger, name, timing, tracer } = runtime.options;
   // A mark can be set in the middle of a turn, whose writes belong together.
@@ -22,11 +22,10 @@ export function openReplica(options: OpenReplicaOptions): Promise<Replica> {
     tracer,
     env,
     wallTime: () => clock.now(),
-    group,
     id: identity.id,
     clusterId,
     bootEpoch: identity.bootEpoch,
-    store: store.group(group),
+    store: store,
     raft: raftOptions(timing, limits),
     limits,
     budget: runtime.budget,

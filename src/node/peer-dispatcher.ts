@@ -202,7 +202,7 @@ export class PeerDispatcher {
     // A removed member may know none of the current members: all may have been replaced meanwhile.
     const known = replica.machine.members.some(({ peerId }) => peerId === hello.peerId);
     // An old disk lacks the members that have joined since. Their logs are longer.
-    const isAhead = lastIndexOf(hello, replica.group) > replica.core.status().persistedIndex;
+    const isAhead = lastIndexOf(hello) > replica.core.status().persistedIndex;
     if (known || isAhead || code === 'ERR_MEMBER_REMOVED') fail(error, !verdict.ok);
   }
 }

@@ -20,8 +20,6 @@ import type { RemoteServer } from './remote/server.ts';
 import type { MemberPart } from './types/member-part.ts';
 
 export interface PeerPortOptions {
-  /** Number of the Raft group. */
-  readonly group: number;
   readonly runtime: PeerRuntime;
   readonly startup: Startup;
   readonly agents: AgentGate;
@@ -51,7 +49,7 @@ export interface PeerPort {
 
 /** Rejects with ERR_ADDRESS_IN_USE, or with ERR_CONFIG if this machine lacks the address. */
 export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> {
-  const { agents, group, joined, remote, runtime, lastHellos, startup } = options;
+  const { agents, joined, remote, runtime, lastHellos, startup } = options;
   const { clock, env, store } = runtime;
   const { logger, name } = runtime.options;
   const history = new PeerHistory(store.node);
@@ -75,7 +73,6 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
   options.closed.addEventListener('abort', () => conflicts.close());
   const admission = new PeerAdmission({
     runtime,
-    groups: new Map([[group, store.group(group)]]),
     bootstrap: startup.bootstrap,
     standing: () => ({
       firstStart: startup.isFirstStart,

@@ -121,8 +121,8 @@ export async function withDisk(
  * Flushes applied state, so that the next start has less to apply. The log has it all, so a failure
  * here loses nothing.
  */
-export async function flushApplied(store: Store, group: number, warn: Warn): Promise<void> {
-  const { state } = store.group(group);
+export async function flushApplied(store: Store, warn: Warn): Promise<void> {
+  const { state } = store;
   try {
     while (state.stageFlush(FLUSH_BYTES) > 0) {
       await new Promise<void>((resolve, reject) => {

@@ -53,7 +53,6 @@ function requestVote(state: RaftState, to: NodeId, preVote: boolean, transfer: b
   const { log } = state;
   const request: VoteRequest = {
     type: 'VoteRequest',
-    group: state.options.group,
     from: state.id,
     to,
     // A pre-vote names the next term.
@@ -161,9 +160,9 @@ export function onPeersLinked(state: RaftState, ids: readonly NodeId[]): void {
  * sender learns it.
  */
 export function refuseVote(state: RaftState, request: VoteRequest): void {
-  const { id, term, options } = state;
+  const { id, term } = state;
   const { from: to, preVote } = request;
-  state.send({ type: 'VoteResponse', group: options.group, from: id, to, term, preVote, granted: false });
+  state.send({ type: 'VoteResponse', from: id, to, term, preVote, granted: false });
 }
 
 /** Handles a vote request of this term, or a pre-vote request for a later term. */
@@ -180,7 +179,6 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     return;
   }
   const { id, options } = state;
-  const { group } = options;
   if (preVote) {
     // The grant carries the requested term. With its own, older term, the sender would take it for
     // the response to another request.
@@ -189,7 +187,7 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
     // would only compete with it.
     if (state.crashHintIn !== null) state.crashHintIn = Math.max(state.crashHintIn, options.crashHintTicks);
     if (state.role === 'preCandidate') breakTie(state, request);
-    state.send({ type: 'VoteResponse', group, from: id, to, term, preVote, granted: true });
+    state.send({ type: 'VoteResponse', from: id, to, term, preVote, granted: true });
     return;
   }
   invariant(request.term === state.term, 'A vote was about to be granted outside its term');
@@ -200,7 +198,6 @@ export function onVoteRequest(state: RaftState, request: VoteRequest): void {
   state.crashHintIn = null;
   state.sendAfterPersist({
     type: 'VoteResponse',
-    group,
     from: id,
     to,
     term: state.term,

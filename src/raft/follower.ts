@@ -57,11 +57,9 @@ export function onAppend(state: RaftState, message: Append): void {
  * is on disk.
  */
 function accept(state: RaftState, to: NodeId, index: number): void {
-  const { id, term, options } = state;
-  const { group } = options;
+  const { id, term } = state;
   const response = {
     type: 'AppendResponse',
-    group,
     from: id,
     to,
     term,
@@ -75,22 +73,21 @@ function accept(state: RaftState, to: NodeId, index: number): void {
 }
 
 function reject(state: RaftState, message: Append): void {
-  const { id, term, options, log } = state;
-  const { group } = options;
+  const { id, term, log } = state;
   const { from: to, prevIndex: index, prevTerm } = message;
   const highest = Math.min(index, log.lastIndex);
   // Committed entries match, so the hint is never below them.
   const hintIndex = Math.max(state.commit, log.lastIndexUpToTerm(state.commit, highest, prevTerm));
   const hintTerm = log.term(hintIndex) ?? 0;
-  state.send({ type: 'AppendResponse', group, from: id, to, term, rejected: true, index, hintIndex, hintTerm });
+  state.send({ type: 'AppendResponse', from: id, to, term, rejected: true, index, hintIndex, hintTerm });
 }
 
 export function onHeartbeat(state: RaftState, message: Heartbeat): void {
   const { from: to, round } = message;
   state.recordLeaderContact(to);
   state.commitTo(message.commit);
-  const { id, term, commit, log, options } = state;
-  const response = { type: 'HeartbeatResponse', group: options.group, from: id, to, term, round } as const;
+  const { id, term, commit, log } = state;
+  const response = { type: 'HeartbeatResponse', from: id, to, term, round } as const;
   // The commit index alone would not do: after a restart, it may be below an acknowledged entry.
   const storedIndex = Math.max(commit, log.persisted);
   state.send(storedIndex < log.lastIndex ? { ...response, storedIndex } : response);
@@ -178,6 +175,6 @@ export function tickReads(state: RaftState): void {
 function requestRead(state: RaftState, token: number): void {
   const { id, term, leader, options } = state;
   invariant(leader !== null && leader !== id, 'A read request needs a known leader');
-  const { group, bootEpoch } = options;
-  state.send({ type: 'ReadIndexRequest', group, from: id, to: leader, term, bootEpoch, token });
+  const { bootEpoch } = options;
+  state.send({ type: 'ReadIndexRequest', from: id, to: leader, term, bootEpoch, token });
 }

@@ -166,7 +166,6 @@ export function sendRound(state: RaftState, leadership: Leadership): void {
     progress.noteRemovalSent(commit, round);
     const heartbeat: Heartbeat = {
       type: 'Heartbeat',
-      group: state.options.group,
       from: state.id,
       to: progress.id,
       term: state.term,
@@ -208,10 +207,9 @@ function releaseVouchedReads(state: RaftState, leadership: Leadership): void {
 }
 
 function sendReadIndex(state: RaftState, leadership: Leadership, to: NodeId, read: PendingRead, index: number): void {
-  const { id, term, options } = state;
-  const { group } = options;
+  const { id, term } = state;
   const { bootEpoch, token } = read;
-  const response = { type: 'ReadIndexResponse', group, from: id, to, term, bootEpoch, token, index } as const;
+  const response = { type: 'ReadIndexResponse', from: id, to, term, bootEpoch, token, index } as const;
   state.send(index > state.commit ? { ...response, isVouched: true } : response);
   // The follower serves the read when it has applied this index.
   requestNotice(leadership, leadership.progress.get(to), index);
@@ -353,5 +351,5 @@ export function tryTransfer(state: RaftState, leadership: Leadership): void {
 }
 
 function sendTimeoutNow(state: RaftState, to: NodeId): void {
-  state.send({ type: 'TimeoutNow', group: state.options.group, from: state.id, to, term: state.term });
+  state.send({ type: 'TimeoutNow', from: state.id, to, term: state.term });
 }

@@ -47,7 +47,7 @@ export function vouch(state: RaftState, leadership: Leadership): void {
     if (!isQuorumWith(state, progress.id)) continue;
     // Reads would wait for the report of a follower that may be gone.
     if (state.ticks - progress.lastContactTick > SILENT_HEARTBEATS * options.heartbeatTicks) continue;
-    const head = { type: 'Append', group: options.group, from: id, to: progress.id, term } as const;
+    const head = { type: 'Append', from: id, to: progress.id, term } as const;
     state.send({ ...head, prevIndex: index, prevTerm: term, commit, entries: [], notice: true, vouches: true });
     // The follower needs no notice of this commit.
     progress.sentCommit = index;

@@ -1,5 +1,5 @@
 /**
- * Raft core of one group on one node: a pure state machine.
+ * Raft core of one node: a pure state machine.
  *
  * Messages, ticks and requests go in; a `Ready` with all effects comes out. The core has no access
  * to disk, network, clock or randomness except through its inputs. So the same inputs always give
@@ -145,7 +145,6 @@ class Raft implements RaftCore {
 
   step(message: Message): void {
     const state = this.#state;
-    invariant(message.group === state.options.group, 'A message reached the core of another group');
     // Not for this node: addressed to the id that it had before its data was wiped, or an echo of
     // its own message.
     if (message.to !== state.id || message.from === state.id) return;
@@ -257,7 +256,6 @@ class Raft implements RaftCore {
     const { configuration, configurations, configurationCommitted, writes } = this.#state;
     return {
       id,
-      group: options.group,
       term,
       vote,
       role,
@@ -322,8 +320,7 @@ function enterTerm(state: RaftState, message: Message): boolean {
  * (etcd does the same for `m.Term < r.Term`; etcd#8243, #8501).
  */
 function answerStale(state: RaftState, message: Message): void {
-  const { id, term, options } = state;
-  const { group } = options;
+  const { id, term } = state;
   const to = message.from;
   switch (message.type) {
     case 'VoteRequest':
@@ -334,11 +331,11 @@ function answerStale(state: RaftState, message: Message): void {
     // have restarted, and count rounds from the start again.
     case 'Append': {
       const empty = { rejected: true, index: 0, hintIndex: 0, hintTerm: 0 };
-      state.send({ type: 'AppendResponse', group, from: id, to, term, ...empty });
+      state.send({ type: 'AppendResponse', from: id, to, term, ...empty });
       return;
     }
     case 'Heartbeat':
-      state.send({ type: 'HeartbeatResponse', group, from: id, to, term, round: 0 });
+      state.send({ type: 'HeartbeatResponse', from: id, to, term, round: 0 });
       return;
     case 'ReadIndexRequest':
       state.refuseRead(to, message.bootEpoch, message.token);

@@ -85,7 +85,6 @@ function sendAppend(state: RaftState, progress: Progress, shared: readonly Entry
   const notice = entries.length === 0 && progress.state === 'replicate' && !progress.checkDue;
   const append: Append = {
     type: 'Append',
-    group: options.group,
     from: state.id,
     to: progress.id,
     term: state.term,

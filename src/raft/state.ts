@@ -1,5 +1,5 @@
 /**
- * State of one group on one node, and the operations that all handlers share: change the term,
+ * State of one node, and the operations that all handlers share: change the term,
  * follow a leader, commit, send.
  *
  * **Which message leaves when.** A Ready has two lists of messages. `messages` may leave while its
@@ -224,8 +224,7 @@ export class RaftState {
       return;
     }
     const { id, term } = this;
-    const group = this.options.group;
-    this.send({ type: 'ReadIndexResponse', group, from: id, to: from, term, bootEpoch, token, index: null });
+    this.send({ type: 'ReadIndexResponse', from: id, to: from, term, bootEpoch, token, index: null });
   }
 
   /** Records that a message of the leader of `term` arrived. */

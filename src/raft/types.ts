@@ -13,10 +13,10 @@
 export type NodeId = string;
 
 /**
- * Number of a Raft group on a node, unsigned, 32 bits. It is part of every message and every
- * storage key.
+ * Id of the only Raft group of a cluster (ADR 0038). Storage keys, commands, frames and responses
+ * have a field for it.
  */
-export type GroupId = number;
+export const GROUP = 1;
 
 export type EntryKind = 'noop' | 'command' | 'config';
 
@@ -128,7 +128,6 @@ export interface IndexedConfiguration {
 }
 
 export interface RaftOptions {
-  readonly group: GroupId;
   readonly id: NodeId;
   /**
    * Number of this start of the node; it grows with every start. A read-index response from before
@@ -169,7 +168,6 @@ export interface RaftOptions {
 // in which it would campaign.
 
 interface Envelope {
-  readonly group: GroupId;
   readonly from: NodeId;
   readonly to: NodeId;
   readonly term: number;
@@ -444,7 +442,6 @@ export interface ProgressStatus {
 
 export interface RaftStatus {
   readonly id: NodeId;
-  readonly group: GroupId;
   readonly term: number;
   readonly vote: NodeId | null;
   readonly role: SoftState['role'];

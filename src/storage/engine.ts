@@ -1,10 +1,11 @@
 /**
- * Engine is the ordered key-value database below the store: LevelDB, or its imitation in memory.
- * The rest of storage/ (write queue, log, state, snapshots) is the same code for both, so the
- * simulator runs the code that ships.
+ * The engines below the store. `Engine` is the ordered key-value database of the state: LevelDB, or
+ * its imitation in memory. The log has files of its own (log-files/), which share only
+ * `BatchEngine` with it. The rest of storage/ (write queue, log, state, snapshots) is the same code
+ * on disk and in memory, so the simulator runs the code that ships.
  */
 
-import type { KeyBounds } from './keys.ts';
+import type { Extent, KeyBounds } from './keys.ts';
 
 export type EngineRecord = readonly [key: Uint8Array, value: Uint8Array];
 
@@ -46,24 +47,15 @@ export interface EngineReader {
   iterate(range: EngineRange): EngineIterator;
 }
 
-export interface Engine extends EngineReader {
+/** Takes the batches of a `WriteQueue`. */
+export interface BatchEngine {
   batch(): EngineBatch;
-  /** Runs `read` on a snapshot: all its reads and iterators show the data of one moment. */
-  withSnapshot<T>(read: (reader: EngineReader) => T): T;
-  /**
-   * Visits the records of a range that were there when the engine was opened or flushed, in key
-   * order. Faster than an iterator. Returns false if nothing was visited: then an iterator has to
-   * be used.
-   */
-  scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
   /**
    * Moves all written batches from the write-ahead files into tables, and deletes those files.
    * Returns false if that has failed, or if the disk is nearly full and the flush is not needed.
    * Absent if the engine has no such files.
    */
   flush?(isNeeded?: boolean): Promise<boolean>;
-  /** Records that a spare database has left out. They must be put before it is installed. */
-  deferredRecords?(): Iterable<EngineRecord>;
   /** The engine frees space with each batch, and has more to free. */
   readonly wantsBatch?: boolean;
   /** Runs `task` soon, after the caller has returned. */
@@ -73,6 +65,29 @@ export interface Engine extends EngineReader {
   /** Differs between processes that opened the same data. */
   readonly nonce: number;
   close(): Promise<void>;
+}
+
+export interface Engine extends BatchEngine, EngineReader {
+  /** Runs `read` on a snapshot: all its reads and iterators show the data of one moment. */
+  withSnapshot<T>(read: (reader: EngineReader) => T): T;
+  /**
+   * Visits the records of a range that were there when the engine was opened or flushed, in key
+   * order. Faster than an iterator. Returns false if nothing was visited: then an iterator has to
+   * be used.
+   */
+  scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
+  /** Records that a spare database has left out. They must be put before it is installed. */
+  deferredRecords?(): Iterable<EngineRecord>;
+}
+
+/** Reads the log: from its files, or in data format 2 from LevelDB. */
+export interface LogSource {
+  /** Returns all records but the extents, in key order. Called once, at the opening. */
+  smallRecords(): readonly EngineRecord[];
+  /** Returns the stored extents in the order of their indexes. Called once, at the opening. */
+  extents(): readonly Extent[];
+  /** Returns the encoded entries of an extent; undefined if it is not stored. */
+  read(extent: Extent): Uint8Array | undefined;
 }
 
 /** Returns all records of a range, which must be small. */

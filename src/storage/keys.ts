@@ -1,6 +1,6 @@
 /**
  * Layout of the keys in the database. Every key begins with a kind byte. Except for node-wide
- * kinds, the group follows as a big-endian u32. Numbers are big-endian, so that key order is index
+ * kinds, `GROUP` follows as a big-endian u32. Numbers are big-endian, so that key order is index
  * order.
  *
  * | key                       | value                                                           |
@@ -20,7 +20,7 @@
  * | `21` group generation key | the same pointer once more                                      |
  */
 import { readU32BE, readU64BE, writeU32BE, writeU64BE } from '../base/bytes.ts';
-import type { GroupId } from '../raft/types.ts';
+import { GROUP } from '../raft/types.ts';
 
 export const KIND = {
   chain: 0x00,
@@ -52,22 +52,29 @@ export interface KeyBounds {
   readonly to: Uint8Array;
 }
 
+/** Entries that are stored under one key. */
+export interface Extent {
+  readonly index: number;
+  readonly count: number;
+}
+
 export function kindKey(kind: number): Uint8Array {
   return Uint8Array.of(kind);
 }
 
-export function groupKey(kind: number, group: GroupId): Uint8Array {
+/** Returns the key of the only record of a kind, such as the hard state. */
+export function smallKey(kind: number): Uint8Array {
   const key = new Uint8Array(5);
   key[0] = kind;
-  writeU32BE(key, 1, group);
+  writeU32BE(key, 1, GROUP);
   return key;
 }
 
-/** Returns a key of kind `term`, or the prefix of a key of kind `entry`. */
-export function indexKey(kind: number, group: GroupId, index: number): Uint8Array {
+/** Returns the key of the term that begins at this index. */
+export function termKey(index: number): Uint8Array {
   const key = new Uint8Array(13);
-  key[0] = kind;
-  writeU32BE(key, 1, group);
+  key[0] = KIND.term;
+  writeU32BE(key, 1, GROUP);
   writeU64BE(key, 5, index);
   return key;
 }
@@ -76,21 +83,17 @@ export function indexKey(kind: number, group: GroupId, index: number): Uint8Arra
  * Returns the key of an extent: `count` entries from `index` on. So the keys alone show whether the
  * log has a gap.
  */
-export function extentKey(group: GroupId, index: number, count: number): Uint8Array {
+export function extentKey({ index, count }: Extent): Uint8Array {
   const key = new Uint8Array(17);
   key[0] = KIND.entry;
-  writeU32BE(key, 1, group);
+  writeU32BE(key, 1, GROUP);
   writeU64BE(key, 5, index);
   writeU32BE(key, 13, count);
   return key;
 }
 
-export function keyCount(key: Uint8Array): number {
-  return readU32BE(key, 13);
-}
-
-export function keyGroup(key: Uint8Array): GroupId {
-  return readU32BE(key, 1);
+export function keyExtent(key: Uint8Array): Extent {
+  return { index: keyIndex(key), count: readU32BE(key, 13) };
 }
 
 export function keyIndex(key: Uint8Array): number {
@@ -98,10 +101,10 @@ export function keyIndex(key: Uint8Array): number {
 }
 
 /** Returns the key of a state record; without `key`, the prefix of the generation. */
-export function stateKey(group: GroupId, generation: number, key?: Uint8Array): Uint8Array {
+export function stateKey(generation: number, key?: Uint8Array): Uint8Array {
   const full = new Uint8Array(STATE_PREFIX_BYTES + (key === undefined ? 0 : key.length));
   full[0] = KIND.state;
-  writeU32BE(full, 1, group);
+  writeU32BE(full, 1, GROUP);
   writeU32BE(full, 5, generation);
   if (key !== undefined) full.set(key, STATE_PREFIX_BYTES);
   return full;
@@ -130,11 +133,6 @@ export function nodeName(key: Uint8Array): string {
   return new TextDecoder().decode(key.subarray(1));
 }
 
-/** Returns the first key after all keys of `kind` and `group`. */
-export function groupEnd(kind: number, group: GroupId): Uint8Array {
-  return group === 0xffff_ffff ? kindKey(kind + 1) : groupKey(kind, group + 1);
-}
-
 /** Returns the next possible key after `key`: the key and a zero byte. */
 export function keyAfter(key: Uint8Array): Uint8Array {
   const after = new Uint8Array(key.length + 1);
@@ -143,9 +141,9 @@ export function keyAfter(key: Uint8Array): Uint8Array {
 }
 
 /** Returns the bounds of a generation, limited to [from, to) by the state machine's own keys. */
-export function stateRange(group: GroupId, generation: number, from?: Uint8Array, to?: Uint8Array): KeyBounds {
+export function stateRange(generation: number, from?: Uint8Array, to?: Uint8Array): KeyBounds {
   return {
-    from: stateKey(group, generation, from),
-    to: to === undefined ? stateKey(group, generation + 1) : stateKey(group, generation, to),
+    from: stateKey(generation, from),
+    to: to === undefined ? stateKey(generation + 1) : stateKey(generation, to),
   };
 }

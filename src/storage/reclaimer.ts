@@ -7,9 +7,8 @@
  * reported. So all deletions go through the queue, a limited number with each batch. When the queue
  * is idle, they form batches of their own, one after the other.
  */
-import type { GroupId } from '../raft/types.ts';
-import type { Engine, EngineIterator, EngineRecord } from './engine.ts';
-import { extentKey, stateKey } from './keys.ts';
+import type { BatchEngine, EngineIterator, EngineReader, EngineRecord } from './engine.ts';
+import { extentKey, stateKey, type Extent } from './keys.ts';
 import { isShortage } from './shortage.ts';
 import type { BackgroundWork, WriteQueue } from './write-queue.ts';
 
@@ -24,26 +23,19 @@ const DELETES_PER_BATCH = 512;
  */
 const DELETES_PER_OPERATION = 2;
 
-/** Range of entries stored under one key. */
-export interface Extent {
-  readonly index: number;
-  readonly count: number;
-}
-
 interface DeadExtents {
-  readonly group: GroupId;
   readonly extents: readonly Extent[];
   /** Position of the next extent to delete. */
   next: number;
 }
 
 interface Generation {
-  readonly group: GroupId;
+  readonly reader: EngineReader;
   readonly generation: number;
 }
 
 export class Reclaimer implements BackgroundWork {
-  readonly #engine: Engine;
+  readonly #engine: BatchEngine;
   readonly #queue: WriteQueue;
   #extents: DeadExtents[] = [];
   #generations: Generation[] = [];
@@ -56,7 +48,7 @@ export class Reclaimer implements BackgroundWork {
   #fetching = false;
   #closed = false;
 
-  constructor(engine: Engine, queue: WriteQueue) {
+  constructor(engine: BatchEngine, queue: WriteQueue) {
     this.#engine = engine;
     this.#queue = queue;
   }
@@ -66,13 +58,13 @@ export class Reclaimer implements BackgroundWork {
   }
 
   /** Deletes extents that are never written to again. */
-  addExtents(group: GroupId, extents: readonly Extent[]): void {
-    if (extents.length > 0) this.#extents.push({ group, extents, next: 0 });
+  addExtents(extents: readonly Extent[]): void {
+    if (extents.length > 0) this.#extents.push({ extents, next: 0 });
   }
 
   /** Deletes all records of a generation, whose number is never used again. */
-  addGeneration(group: GroupId, generation: number): void {
-    this.#generations.push({ group, generation });
+  addGeneration(reader: EngineReader, generation: number): void {
+    this.#generations.push({ reader, generation });
     this.#fetch();
   }
 
@@ -82,10 +74,9 @@ export class Reclaimer implements BackgroundWork {
     while (budget > 0) {
       const dead = this.#extents[0];
       if (dead === undefined) break;
-      const { group, extents } = dead;
+      const { extents } = dead;
       const until = Math.min(extents.length, dead.next + budget);
-      for (const { index, count } of extents.slice(dead.next, until))
-        this.#queue.delete(extentKey(group, index, count));
+      for (const extent of extents.slice(dead.next, until)) this.#queue.delete(extentKey(extent));
       budget -= until - dead.next;
       dead.next = until;
       if (until === extents.length) this.#extents.shift();
@@ -129,9 +120,9 @@ export class Reclaimer implements BackgroundWork {
     for (;;) {
       const job = this.#generations[0];
       if (job === undefined || this.#closed) return;
-      this.#iterator ??= this.#engine.iterate({
-        from: stateKey(job.group, job.generation),
-        to: stateKey(job.group, job.generation + 1),
+      this.#iterator ??= job.reader.iterate({
+        from: stateKey(job.generation),
+        to: stateKey(job.generation + 1),
         keysOnly: true,
       });
       try {

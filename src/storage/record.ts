@@ -214,7 +214,7 @@ export function stateBody(key: Uint8Array, bytes: Uint8Array): Uint8Array {
   return bytes[4] === RECORD_VERSION ? bytes.subarray(RECORD_HEADER_BYTES) : decodeState(key, bytes);
 }
 
-// Small records of the node and of each group.
+// Small records of the node, the log and the state.
 
 export function encodeValue(value: unknown): Uint8Array {
   const body = pack(value);

@@ -3,7 +3,7 @@
  * the switch to it is staged.
  */
 import { KvorumError, invariant } from '../errors.ts';
-import type { GroupId, SnapshotMeta } from '../raft/types.ts';
+import type { SnapshotMeta } from '../raft/types.ts';
 import { CHAIN_KEY, stateKey } from './keys.ts';
 import { encodeState } from './record.ts';
 import { openGeneration } from './state-snapshot.ts';
@@ -27,16 +27,14 @@ export class Receiver implements SnapshotReceiver {
   readonly generation: number;
   /** The database in use, or a spare one. */
   readonly part: StorePart;
-  readonly #group: GroupId;
   readonly #owner: ReceiverOwner;
   #after: Uint8Array | null = null;
   #writing = 0;
   #isFlushed = false;
   #retired = false;
 
-  constructor(part: StorePart, group: GroupId, generation: number, id: SnapshotId, owner: ReceiverOwner) {
+  constructor(part: StorePart, generation: number, id: SnapshotId, owner: ReceiverOwner) {
     this.part = part;
-    this.#group = group;
     this.generation = generation;
     this.id = id;
     this.#owner = owner;
@@ -59,7 +57,7 @@ export class Receiver implements SnapshotReceiver {
     if (this.#retired) throw new KvorumError('ERR_CLOSED', 'this snapshot receiver was superseded or is done');
     const last = records.at(-1);
     if (last === undefined) return;
-    const prefix = stateKey(this.#group, this.generation);
+    const prefix = stateKey(this.generation);
     for (const { key, value } of records) {
       // From the pool: native code would first move a small array out of the heap.
       const full = Buffer.allocUnsafe(prefix.length + key.length);
@@ -104,7 +102,7 @@ export class Receiver implements SnapshotReceiver {
 
   open(): StateSnapshot {
     const { index, term, sum } = this.id;
-    return openGeneration(this.part.engine, this.#group, { generation: this.generation, index, term, sum });
+    return openGeneration(this.part.engine, { generation: this.generation, index, term, sum });
   }
 
   stageInstall(meta: SnapshotMeta): void {

@@ -8,7 +8,7 @@
  */
 import { KvorumError, invariant, messageOf } from '../errors.ts';
 import { decodeLink } from './chain.ts';
-import type { Engine } from './engine.ts';
+import type { BatchEngine, Engine } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
 import { corrupt } from './record.ts';
 import { closePart, makePart, makeSparePart, type StorePart } from './store-part.ts';
@@ -201,7 +201,7 @@ function isMissingFile(error: unknown): boolean {
 }
 
 /** Returns the part for a database that could not be opened. Each use of it throws `failure`. */
-export function failedPart(failure: KvorumError, log: Engine): StorePart {
+export function failedPart(failure: KvorumError, log: BatchEngine): StorePart {
   const fail = (): never => {
     throw failure;
   };

@@ -1,8 +1,7 @@
 /** A consistent view of the flushed state, sent to a member whose log is too far behind. */
 import { KvorumError } from '../errors.ts';
-import type { GroupId } from '../raft/types.ts';
 import type { Engine, EngineIterator, EngineRecord } from './engine.ts';
-import { KIND, STATE_PREFIX_BYTES, groupKey, keyAfter, stateKey, stateRange } from './keys.ts';
+import { KIND, STATE_PREFIX_BYTES, smallKey, keyAfter, stateKey, stateRange } from './keys.ts';
 import { decodeNumbers, decodeState } from './record.ts';
 import type { AppliedPosition, StateRecord, StateSnapshot } from './types.ts';
 
@@ -13,11 +12,11 @@ const FETCH_RECORDS = 1000;
  * Decodes the records of position and sum. Earlier releases advance the position and leave the sum
  * as it is, so a sum counts only for the position that it names.
  */
-export function decodePosition(record: Uint8Array, sumRecord: Uint8Array | undefined, group: GroupId): Generation {
-  const what = `the record of the applied position of group ${group}`;
+export function decodePosition(record: Uint8Array, sumRecord: Uint8Array | undefined): Generation {
+  const what = `the record of the applied position`;
   const [generation, index, term] = decodeNumbers(record, 3, what) as [number, number, number];
   if (sumRecord === undefined) return { generation, index, term };
-  const [sumGeneration, sumIndex, sum] = decodeNumbers(sumRecord, 3, `the sum of the state of group ${group}`);
+  const [sumGeneration, sumIndex, sum] = decodeNumbers(sumRecord, 3, `the sum of the state`);
   return { generation, index, term, ...(sumGeneration === generation && sumIndex === index && { sum }) };
 }
 
@@ -27,25 +26,25 @@ type Generation = AppliedPosition & { readonly generation: number };
  * `current`: the generation in use if the log has an engine of its own. That log may continue after
  * a snapshot although the switch to its generation is not on disk yet.
  */
-export function openStateSnapshot(engine: Engine, group: GroupId, current: Generation | null): StateSnapshot {
+export function openStateSnapshot(engine: Engine, current: Generation | null): StateSnapshot {
   return engine.withSnapshot((reader) => {
     // Reads the position from the engine, because a batch in flight may be visible before its
     // callbacks run.
-    const record = reader.get(groupKey(KIND.stateMeta, group));
+    const record = reader.get(smallKey(KIND.stateMeta));
     const stored =
       record === undefined
         ? { generation: 1, index: 0, term: 0 }
-        : decodePosition(record, reader.get(groupKey(KIND.sum, group)), group);
+        : decodePosition(record, reader.get(smallKey(KIND.sum)));
     const { generation, ...position } = current === null || current.generation === stored.generation ? stored : current;
-    const iterator = reader.iterate({ ...stateRange(group, generation), isLong: true });
-    return new Snapshot(position, iterator, (key) => stateKey(group, generation, key));
+    const iterator = reader.iterate({ ...stateRange(generation), isLong: true });
+    return new Snapshot(position, iterator, (key) => stateKey(generation, key));
   });
 }
 
 /** Opens a generation that is not in use yet. */
-export function openGeneration(engine: Engine, group: GroupId, { generation, ...position }: Generation): StateSnapshot {
-  const iterator = engine.iterate({ ...stateRange(group, generation), isLong: true });
-  return new Snapshot(position, iterator, (key) => stateKey(group, generation, key));
+export function openGeneration(engine: Engine, { generation, ...position }: Generation): StateSnapshot {
+  const iterator = engine.iterate({ ...stateRange(generation), isLong: true });
+  return new Snapshot(position, iterator, (key) => stateKey(generation, key));
 }
 
 class Snapshot implements StateSnapshot {

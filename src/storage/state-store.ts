@@ -1,5 +1,5 @@
 /**
- * GroupState is the applied state of one group: an overlay in memory (applied, not flushed yet)
+ * StoredState is the applied state: an overlay in memory (applied, not flushed yet)
  * over the generation in use on disk.
  *
  * A flush writes whole units, oldest first, with the position of the last unit in the same batch.
@@ -10,11 +10,9 @@
  * map of the overlay, and each unit has a part of both queues.
  */
 import { invariant, KvorumError } from '../errors.ts';
-import type { GroupId } from '../raft/types.ts';
 import { byteString } from './bytes.ts';
 import { firstOf, type Engine, type EngineBatch } from './engine.ts';
-import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyAfter, keyGeneration, stateKey, stateRange } from './keys.ts';
-import type { GroupRecords } from './log-store.ts';
+import { KIND, STATE_PREFIX_BYTES, kindKey, smallKey, keyAfter, keyGeneration, stateKey, stateRange } from './keys.ts';
 import { RecordQueue } from './record-queue.ts';
 import {
   completeState,
@@ -85,11 +83,11 @@ interface Unit {
 
 type Reception = Pick<Receiver, 'id' | 'generation' | 'part'>;
 
-export class GroupState implements StateStore, BatchWriter {
-  readonly #logPart: StorePart;
+export class StoredState implements StateStore, BatchWriter {
+  readonly #logQueue: WriteQueue;
+  readonly #home: { readonly part: StorePart };
   /** Null if the engine of the log holds the state too. */
   readonly #database: StateDatabase | null;
-  readonly #group: GroupId;
   #generation = 1;
   /** Nothing was written to the generation in use since the engine was opened. */
   #isAsOpened = true;
@@ -124,14 +122,15 @@ export class GroupState implements StateStore, BatchWriter {
   /** Generations to delete once the batch that abandons them is written. */
   #retired: { readonly batch: number; readonly generation: number }[] = [];
 
-  constructor(logPart: StorePart, database: StateDatabase | null, group: GroupId) {
-    this.#logPart = logPart;
-    this.#database = database;
-    this.#group = group;
+  /** `home`: a database of its own, or in data format 2 the part that also has the log. */
+  constructor(logQueue: WriteQueue, home: StateDatabase | StorePart) {
+    this.#logQueue = logQueue;
+    this.#database = 'part' in home ? home : null;
+    this.#home = 'part' in home ? home : { part: home };
   }
 
   get #part(): StorePart {
-    return this.#database === null ? this.#logPart : this.#database.part;
+    return this.#home.part;
   }
 
   get #engine(): Engine {
@@ -170,7 +169,7 @@ export class GroupState implements StateStore, BatchWriter {
       if (latest !== undefined) return valueOf(latest) ?? undefined;
     }
     // From the pool: native code would first move a small array out of the heap.
-    const stored = this.#engine.get(Buffer.from(stateKey(this.#group, this.#generation, key)));
+    const stored = this.#engine.get(Buffer.from(stateKey(this.#generation, key)));
     return stored === undefined ? undefined : decodeState(key, stored);
   }
 
@@ -188,12 +187,12 @@ export class GroupState implements StateStore, BatchWriter {
 
   append(key: Uint8Array, value: Uint8Array): void {
     invariant(this.#appended.isAfterLast(key), 'records are appended in the order of their keys');
-    this.#appended.push(stateKey(this.#group, this.#generation), key, value);
+    this.#appended.push(stateKey(this.#generation), key, value);
     this.#count(key.length + value.length + OVERHEAD_BYTES);
   }
 
   erase(key: Uint8Array): void {
-    this.#erased.push(stateKey(this.#group, this.#generation), key, NO_VALUE);
+    this.#erased.push(stateKey(this.#generation), key, NO_VALUE);
     this.#count(key.length + OVERHEAD_BYTES);
   }
 
@@ -269,7 +268,7 @@ export class GroupState implements StateStore, BatchWriter {
         if (operation.cancels?.skipped === true) continue;
         const { key } = operation;
         const value = valueOf(operation);
-        const full = stateKey(this.#group, this.#generation, key);
+        const full = stateKey(this.#generation, key);
         if (value === null) this.#queue.delete(full);
         else this.#queue.put(full, encodeState(key, value));
       }
@@ -290,7 +289,7 @@ export class GroupState implements StateStore, BatchWriter {
       this.#overlay.size + this.#appended.size + this.#erased.size === 0,
       'scan of a state with unflushed units',
     );
-    const range = stateRange(this.#group, this.#generation, from, to);
+    const range = stateRange(this.#generation, from, to);
     // Only this scan verifies the checksums of LevelDB's blocks.
     const isFast = !isLenient && (this.#isAsOpened || (await this.#engine.flush?.()) === true);
     if (isFast && (await this.#engine.scanOpened?.(range, decoding(visit, hasOwnChecksum))) === true) return;
@@ -318,12 +317,12 @@ export class GroupState implements StateStore, BatchWriter {
 
   openSnapshot(): StateSnapshot {
     const current = { ...this.#flushed, generation: this.#generation };
-    return openStateSnapshot(this.#engine, this.#group, this.isApart ? current : null);
+    return openStateSnapshot(this.#engine, this.isApart ? current : null);
   }
 
   async locateDamage(key: Uint8Array): Promise<string | null> {
     try {
-      await this.#engine.scanOpened?.(stateRange(this.#group, this.#generation, key, keyAfter(key)), () => undefined);
+      await this.#engine.scanOpened?.(stateRange(this.#generation, key, keyAfter(key)), () => undefined);
       return null;
     } catch (error) {
       // After any other error, such as of a closed store, the place is just not known.
@@ -364,9 +363,9 @@ export class GroupState implements StateStore, BatchWriter {
     const part = isResumed ? earlier.part : spares === null ? this.#part : await spares.openSpare(generation, purpose!);
     if (!isResumed) {
       const fields = [generation, id.source, id.index, id.term, id.sum ?? null];
-      part.queue.put(groupKey(KIND.receiving, this.#group), encodeValue(fields));
+      part.queue.put(smallKey(KIND.receiving), encodeValue(fields));
     }
-    const receiver: Receiver = new Receiver(part, this.#group, generation, id, {
+    const receiver: Receiver = new Receiver(part, generation, id, {
       written: () => spares?.checkSpare(purpose!),
       isSpare: spares !== null,
       install: () => this.#install(receiver),
@@ -382,7 +381,7 @@ export class GroupState implements StateStore, BatchWriter {
         part.queue.commit(false, (error) => (error === null ? resolve() : reject(error)));
       });
       const last = await firstOf(part.engine, {
-        ...stateRange(this.#group, generation),
+        ...stateRange(generation),
         reverse: true,
         keysOnly: true,
       });
@@ -397,7 +396,7 @@ export class GroupState implements StateStore, BatchWriter {
   /** Takes over the reception whose spare database an earlier process has left. */
   async #resumeSpare(database: StateDatabase): Promise<void> {
     this.#interrupted = await database.resumeSpare((spare) =>
-      decodeReception(spare.engine.get(groupKey(KIND.receiving, this.#group)), this.#group, spare),
+      decodeReception(spare.engine.get(smallKey(KIND.receiving)), spare),
     );
     // A start installs a spare database if the log has decided for its number.
     this.#nextGeneration = Math.max(this.#nextGeneration, (this.#interrupted?.generation ?? 0) + 1);
@@ -427,32 +426,32 @@ export class GroupState implements StateStore, BatchWriter {
     }
     while ((this.#retired[0]?.batch ?? Infinity) <= number) {
       const dead = this.#retired.shift();
-      if (dead !== undefined) this.#part.reclaimer.addGeneration(this.#group, dead.generation);
+      if (dead !== undefined) this.#part.reclaimer.addGeneration(this.#engine, dead.generation);
     }
   }
 
   /**
-   * Loads the state of this group from disk. Generations that are not in use are passed to the
-   * reclaimer. `installed`: the log's record of the last installed snapshot.
+   * Loads the state from disk. Generations that are not in use are passed to the
+   * reclaimer. `records`: its small records by kind. `installed`: the log's record of the last
+   * installed snapshot.
    */
-  async load(records: GroupRecords, installed?: Uint8Array): Promise<void> {
-    const group = this.#group;
-    const snapshot = installed === undefined ? null : decodeInstalled(installed, group);
+  async load(records: ReadonlyMap<number, Uint8Array>, installed?: Uint8Array): Promise<void> {
+    const snapshot = installed === undefined ? null : decodeInstalled(installed);
     // A spare database must not have the number that the log has decided for.
     this.#nextGeneration = (snapshot?.generation ?? 1) + 1;
     if (this.failure !== null) return;
     const meta = records.get(KIND.stateMeta);
     if (meta !== undefined) {
-      const { generation, ...position } = decodePosition(meta, records.get(KIND.sum), group);
+      const { generation, ...position } = decodePosition(meta, records.get(KIND.sum));
       this.#generation = generation;
       this.#flushed = position;
       this.#sealed = this.#flushed;
     }
-    this.#interrupted = decodeReception(records.get(KIND.receiving), group, this.#part);
+    this.#interrupted = decodeReception(records.get(KIND.receiving), this.#part);
     const isSwitched = snapshot !== null && this.#finishInstall(snapshot);
     let newest = Math.max(this.#generation, this.#interrupted?.generation ?? 0, snapshot?.generation ?? 0);
-    const to = groupEnd(KIND.state, group);
-    let from = stateKey(group, 0);
+    const to = kindKey(KIND.state + 1);
+    let from = stateKey(0);
     for (;;) {
       const found = await firstOf(this.#engine, { from, to, keysOnly: true });
       if (found === undefined) break;
@@ -460,11 +459,11 @@ export class GroupState implements StateStore, BatchWriter {
       newest = Math.max(newest, generation);
       if (generation === this.#generation) {
         if (meta === undefined && !isSwitched)
-          throw corrupt(`group ${group} has state, but the record of its applied position is missing`);
+          throw corrupt(`the state has records, but the record of its applied position is missing`);
       } else if (generation !== this.#interrupted?.generation) {
-        this.#part.reclaimer.addGeneration(group, generation);
+        this.#part.reclaimer.addGeneration(this.#engine, generation);
       }
-      from = stateKey(group, generation + 1);
+      from = stateKey(generation + 1);
     }
     this.#nextGeneration = newest + 1;
   }
@@ -511,8 +510,8 @@ export class GroupState implements StateStore, BatchWriter {
   }
 
   #stagePosition({ index, term, sum }: AppliedPosition, generation = this.#generation): void {
-    this.#queue.put(groupKey(KIND.stateMeta, this.#group), encodeNumbers(generation, index, term));
-    if (sum !== undefined) this.#queue.put(groupKey(KIND.sum, this.#group), encodeNumbers(generation, index, sum));
+    this.#queue.put(smallKey(KIND.stateMeta), encodeNumbers(generation, index, term));
+    if (sum !== undefined) this.#queue.put(smallKey(KIND.sum), encodeNumbers(generation, index, sum));
   }
 
   #install({ generation, part, id }: Receiver): void {
@@ -539,7 +538,7 @@ export class GroupState implements StateStore, BatchWriter {
     const stageSwitch = (): void => {
       this.#stagePosition(position, generation);
       // Another snapshot may have begun to arrive.
-      if (this.#receiver === null) this.#queue.delete(groupKey(KIND.receiving, this.#group));
+      if (this.#receiver === null) this.#queue.delete(smallKey(KIND.receiving));
       if (!isSpare) this.#retireGeneration(old);
     };
     if (this.#database === null) stageSwitch();
@@ -552,9 +551,9 @@ export class GroupState implements StateStore, BatchWriter {
    * start finishes the installation.
    */
   #installWithLog(database: StateDatabase, spare: StorePart | null, generation: number, stageSwitch: () => void): void {
-    const { queue: log } = this.#logPart;
+    const log = this.#logQueue;
     const { index, term } = this.#flushed;
-    log.put(groupKey(KIND.installed, this.#group), encodeNumbers(generation, index, term));
+    log.put(smallKey(KIND.installed), encodeNumbers(generation, index, term));
     this.#switches++;
     const finish = (): void => {
       this.#switches--;
@@ -588,14 +587,14 @@ export class GroupState implements StateStore, BatchWriter {
     this.#sealed = this.#flushed;
     this.#interrupted = null;
     this.#stagePosition(this.#flushed);
-    this.#queue.delete(groupKey(KIND.receiving, this.#group));
+    this.#queue.delete(smallKey(KIND.receiving));
     return true;
   }
 
   #discard({ generation, part }: Pick<Receiver, 'generation' | 'part'>): void {
     this.#receiver = null;
     if (part !== this.#part) return this.#database?.dropSpare(part);
-    this.#queue.delete(groupKey(KIND.receiving, this.#group));
+    this.#queue.delete(smallKey(KIND.receiving));
     this.#retireGeneration(generation);
   }
 
@@ -637,9 +636,9 @@ function decoding(
 }
 
 /** Decodes the record of the snapshot that `part` was receiving, if it has one. */
-function decodeReception(record: Uint8Array | undefined, group: GroupId, part: StorePart): Reception | null {
+function decodeReception(record: Uint8Array | undefined, part: StorePart): Reception | null {
   if (record === undefined) return null;
-  const what = `the record of the snapshot that group ${group} receives`;
+  const what = `the record of the snapshot that is being received`;
   type Fields = [generation: number, source: string, index: number, term: number, sum?: number | null];
   const [generation, source, index, term, sum] = decodeValue(record, what) as Fields;
   return { id: { source, index, term, sum: sum ?? undefined }, generation, part };
@@ -650,8 +649,8 @@ interface InstalledSnapshot extends AppliedPosition {
 }
 
 /** Decodes the log's record of the last installed snapshot. */
-export function decodeInstalled(record: Uint8Array, group: GroupId): InstalledSnapshot {
-  const what = `the record of the snapshot that group ${group} has installed`;
+export function decodeInstalled(record: Uint8Array): InstalledSnapshot {
+  const what = `the record of the installed snapshot`;
   const [generation, index, term] = decodeNumbers(record, 3, what) as [number, number, number];
   return { generation, index, term };
 }

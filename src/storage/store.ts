@@ -1,6 +1,5 @@
 /**
- * EngineStore is the store over any engine: the node's records, and a log and a state for each
- * group.
+ * EngineStore is the store over any engine: the node's records, the log and the state.
  *
  * Since data format 3, the log and the node's records have an engine of their own, apart from the
  * state. Each engine has a write queue. Entries are on disk before they are applied. So the state
@@ -8,27 +7,23 @@
  * engine and one queue for both.
  */
 import { KvorumError } from '../errors.ts';
-import type { GroupId } from '../raft/types.ts';
 import { decodeLink, type ChainLink } from './chain.ts';
-import { collect, type Engine, type EngineRecord } from './engine.ts';
-import { FIRST_BULK_KIND, KIND, keyGroup, kindKey } from './keys.ts';
-import { GroupLog } from './log-store.ts';
+import { collect, type BatchEngine, type Engine, type EngineRecord } from './engine.ts';
+import { ExtentLog } from './extent-log.ts';
+import { FIRST_BULK_KIND, KIND, kindKey, smallKey } from './keys.ts';
+import type { LogEngine } from './log-files/log-engine.ts';
+import { readUnmovedLog } from './log-files/move-log.ts';
+import { StoredLog } from './log-store.ts';
 import { StoredNodeRecords } from './node-records.ts';
 import { corrupt } from './record.ts';
-import type { GroupStore, NodeRecords, Store, StoreStats } from './types.ts';
+import type { LogStore, NodeRecords, ReplicaStore, StateStore, Store, StoreStats } from './types.ts';
 import { failedPart, StateDatabase, type SpareFiles } from './state-database.ts';
-import { decodeInstalled, GroupState } from './state-store.ts';
+import { decodeInstalled, StoredState } from './state-store.ts';
 import { closePart, makePart, type StorePart } from './store-part.ts';
 import { addStats, type CommitCallback } from './write-queue.ts';
 
-interface StoredGroup extends GroupStore {
-  readonly log: GroupLog;
-  readonly state: GroupState;
-}
-
-export interface StoreParts {
-  readonly format: number;
-  readonly log: StorePart;
+interface StoreParts {
+  readonly log: StorePart<BatchEngine>;
   /** Null if the engine of the log holds the state too. */
   readonly database: StateDatabase | null;
 }
@@ -36,26 +31,26 @@ export interface StoreParts {
 export class EngineStore implements Store {
   readonly format: number;
   readonly node: NodeRecords;
+  readonly log: LogStore;
+  readonly state: StateStore;
   checkFiles?: NonNullable<Store['checkFiles']>;
   diskSpace?: NonNullable<Store['diskSpace']>;
-  readonly #log: StorePart;
-  readonly #parts: StoreParts;
-  readonly #groups: Map<GroupId, StoredGroup>;
-  readonly #found: readonly GroupId[];
+  readonly #log: StorePart<BatchEngine>;
+  readonly #database: StateDatabase | null;
   #closed: Promise<void> | null = null;
 
   /** Use `openStore` instead. */
-  constructor(parts: StoreParts, node: NodeRecords, groups: Map<GroupId, StoredGroup>) {
-    this.format = parts.format;
+  constructor(contents: Pick<Store, 'format' | 'node' | 'log' | 'state'>, parts: StoreParts) {
+    this.format = contents.format;
+    this.node = contents.node;
+    this.log = contents.log;
+    this.state = contents.state;
     this.#log = parts.log;
-    this.#parts = parts;
-    this.node = node;
-    this.#groups = groups;
-    this.#found = [...groups.keys()].sort((a, b) => a - b);
+    this.#database = parts.database;
   }
 
-  get #state(): StorePart {
-    return this.#parts.database?.part ?? this.#log;
+  get #state(): StorePart<BatchEngine> {
+    return this.#database?.part ?? this.#log;
   }
 
   get poisoned(): Error | null {
@@ -69,19 +64,6 @@ export class EngineStore implements Store {
   /** True while compacted or replaced data is still being deleted. */
   get reclaiming(): boolean {
     return !this.#log.reclaimer.idle || !this.#state.reclaimer.idle;
-  }
-
-  group(id: GroupId): GroupStore {
-    let group = this.#groups.get(id);
-    if (group === undefined) {
-      group = makeGroup(this.#parts, id);
-      this.#groups.set(id, group);
-    }
-    return group;
-  }
-
-  groups(): readonly GroupId[] {
-    return this.#found;
   }
 
   commit(sync: boolean, callback: CommitCallback): void {
@@ -99,7 +81,7 @@ export class EngineStore implements Store {
 
   stats(): StoreStats {
     const log = this.#log.queue.stats();
-    return this.#parts.database === null ? log : addStats(log, this.#parts.database.stats());
+    return this.#database === null ? log : addStats(log, this.#database.stats());
   }
 
   close(): Promise<void> {
@@ -110,21 +92,15 @@ export class EngineStore implements Store {
   async #close(): Promise<void> {
     // A written log batch may stage changes of the state.
     await closePart(this.#log);
-    await this.#parts.database?.close();
+    await this.#database?.close();
   }
-}
-
-function makeGroup({ log, database }: StoreParts, id: GroupId): StoredGroup {
-  return {
-    log: new GroupLog(log.engine, log.queue, log.reclaimer, id),
-    state: new GroupState(log, database, id),
-  };
 }
 
 export interface StoreEngines {
   readonly format: number;
-  readonly log: Engine;
-  /** The same engine as `log` in data format 2. An error: the database could not be opened. */
+  /** Null in data format 2, whose log is in the engine of the state. */
+  readonly log: LogEngine | null;
+  /** An error: the database could not be opened. Never an error in data format 2. */
   readonly state: Engine | KvorumError;
   /** Used only if the log has an engine of its own. */
   readonly spares: SpareFiles;
@@ -138,101 +114,89 @@ export interface StoreEngines {
 }
 
 /**
- * Reads the small records, checks every group, and returns the store. Closes the engines if that
+ * Reads the small records, checks log and state, and returns the store. Closes the engines if that
  * fails. @throws KvorumError ERR_CORRUPT, ERR_DATA_VERSION
  */
 export async function openStore(engines: StoreEngines): Promise<EngineStore> {
   try {
     return await load(engines);
   } catch (error) {
-    for (const engine of new Set([engines.log, engines.state])) if (!KvorumError.is(engine)) await engine.close();
+    await engines.log?.close();
+    if (!KvorumError.is(engines.state)) await engines.state.close();
     throw error;
   }
 }
 
 /** Returns the generation of the last snapshot that the log has decided for; 0 if there is none. */
-export async function installedGeneration(log: Engine): Promise<number> {
-  const [found] = await collect(log, { from: kindKey(KIND.installed), to: kindKey(KIND.installed + 1) });
-  return found === undefined ? 0 : decodeInstalled(found[1], keyGroup(found[0])).generation;
+export function installedGeneration(log: LogEngine): number {
+  const record = log.get(smallKey(KIND.installed));
+  return record === undefined ? 0 : decodeInstalled(record).generation;
 }
 
 /** The small records of an engine. */
 interface SmallRecords {
   readonly link: ChainLink | null;
   readonly node: readonly EngineRecord[];
-  readonly groups: ReadonlyMap<GroupId, ReadonlyMap<number, Uint8Array>>;
+  readonly terms: readonly EngineRecord[];
+  /** The kinds that have one record. */
+  readonly byKind: ReadonlyMap<number, Uint8Array>;
 }
 
-async function readSmallRecords(engine: Engine): Promise<SmallRecords> {
-  let link: ChainLink | null = null;
+function classify(records: readonly EngineRecord[]): SmallRecords {
   const node: EngineRecord[] = [];
-  const groups = new Map<GroupId, Map<number, Uint8Array>>();
-  for (const [key, value] of await collect(engine, { from: kindKey(0), to: kindKey(FIRST_BULK_KIND) })) {
+  const terms: EngineRecord[] = [];
+  const byKind = new Map<number, Uint8Array>();
+  for (const [key, value] of records) {
     const kind = key[0];
     if (kind === undefined) throw corrupt('found a record without a key');
-    if (kind === KIND.chain) {
-      link = decodeLink(value);
-    } else if (kind === KIND.node) {
-      node.push([key, value]);
-    } else {
-      const group = keyGroup(key);
-      const records = groups.get(group) ?? new Map<number, Uint8Array>();
-      groups.set(group, records.set(kind, value));
-    }
+    if (kind === KIND.node) node.push([key, value]);
+    else if (kind === KIND.term) terms.push([key, value]);
+    else byKind.set(kind, value);
   }
-  return { link, node, groups };
+  const chain = byKind.get(KIND.chain);
+  return { link: chain === undefined ? null : decodeLink(chain), node, terms, byKind };
 }
 
 async function load(engines: StoreEngines): Promise<EngineStore> {
-  const { log, state, spares, format } = engines;
-  const ofLog = await readSmallRecords(log);
-  const logPart = makePart(log, ofLog.link);
-  const node = new StoredNodeRecords(logPart.queue);
+  const { format, spares, state: engine } = engines;
+  const source = engines.log ?? (await readUnmovedLog(engine as Engine));
+  const ofLog = classify(source.smallRecords());
+  const logPart = makePart(engines.log ?? (engine as Engine), ofLog.link);
+  const { queue } = logPart;
+  const node = new StoredNodeRecords(queue);
   for (const [key, value] of ofLog.node) node.load(key, value);
-  const logs = new Map<GroupId, GroupLog>();
-  const logOf = async (id: GroupId): Promise<GroupLog> => {
-    if (logs.has(id)) return logs.get(id)!;
-    const loaded = new GroupLog(log, logPart.queue, logPart.reclaimer, id);
-    await loaded.load(ofLog.groups.get(id) ?? NO_RECORDS);
-    logs.set(id, loaded);
-    return loaded;
-  };
-  for (const id of ofLog.groups.keys()) await logOf(id);
+  const log = new StoredLog(queue, new ExtentLog(source, queue, logPart.reclaimer));
+  log.load(ofLog.byKind, ofLog.terms);
 
-  const loadStates = async (database: StateDatabase | null, ofState: SmallRecords['groups']): Promise<EngineStore> => {
-    const groups = new Map<GroupId, StoredGroup>();
-    for (const id of new Set([...ofLog.groups.keys(), ...ofState.keys()])) {
-      const group = { log: await logOf(id), state: new GroupState(logPart, database, id) };
-      await group.state.load(ofState.get(id) ?? NO_RECORDS, ofLog.groups.get(id)?.get(KIND.installed));
-      if (group.state.failure === null) checkStateReachesLog(id, group);
-      groups.set(id, group);
-    }
-    return new EngineStore({ format, log: logPart, database }, node, groups);
+  const loadState = async (database: StateDatabase | null, records: SmallRecords['byKind']): Promise<EngineStore> => {
+    const state = new StoredState(queue, database ?? (logPart as StorePart));
+    await state.load(records, ofLog.byKind.get(KIND.installed));
+    if (state.failure === null) checkStateReachesLog({ log, state });
+    return new EngineStore({ format, node, log, state }, { log: logPart, database });
   };
 
   let store: EngineStore;
-  let statePart = logPart;
+  let statePart: StorePart | null = null;
   try {
-    if (KvorumError.is(state)) throw state;
-    const ofState = log === state ? ofLog : await readSmallRecords(state);
+    if (KvorumError.is(engine)) throw engine;
+    const small = { from: kindKey(0), to: kindKey(FIRST_BULK_KIND) };
+    const ofState = engines.log === null ? ofLog : classify(await collect(engine, small));
     checkRecovered(ofState.link, engines.lastScanned ?? null);
     // The log may forget entries as soon as the state that contains them is written.
-    if (log !== state) statePart = makePart(state, ofState.link, true);
-    store = await loadStates(
-      log === state ? null : new StateDatabase(statePart, logPart.queue, spares),
-      ofState.groups,
-    );
+    if (engines.log !== null) statePart = makePart(engine, ofState.link, true);
+    store = await loadState(statePart && new StateDatabase(statePart, queue, spares), ofState.byKind);
   } catch (error) {
-    if (log === state || engines.outlivesState !== true || !KvorumError.is(error, 'ERR_CORRUPT')) throw error;
-    if (statePart !== logPart) await closePart(statePart);
-    else if (!KvorumError.is(state)) await state.close();
-    statePart = failedPart(error, log);
-    const database = new StateDatabase(statePart, logPart.queue, spares);
+    if (engines.log === null || engines.outlivesState !== true || !KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+    if (statePart !== null) await closePart(statePart);
+    else if (!KvorumError.is(engine)) await engine.close();
+    statePart = failedPart(error, engines.log);
+    const database = new StateDatabase(statePart, queue, spares);
     statePart.queue.poison(error);
-    store = await loadStates(database, new Map());
+    store = await loadState(database, new Map());
   }
-  for (const id of store.groups()) checkLogReachesState(id, store.group(id));
-  for (const { queue } of new Set([logPart, statePart])) queue.wake();
+  checkLogReachesState(store);
+  queue.wake();
+  statePart?.queue.wake();
   return store;
 }
 
@@ -243,13 +207,11 @@ function checkRecovered(recovered: ChainLink | null, lastScanned: ChainLink | nu
   );
 }
 
-const NO_RECORDS: ReadonlyMap<number, Uint8Array> = new Map();
-
 /** The log is compacted only up to the state on disk. So an older state has lost writes. */
-function checkStateReachesLog(id: GroupId, { log, state }: GroupStore): void {
+function checkStateReachesLog({ log, state }: ReplicaStore): void {
   const { index } = state.flushed;
   if (index < log.firstIndex() - 1) {
-    throw corrupt(`the state of group ${id} is at ${index}, but its log begins only at ${log.firstIndex()}`);
+    throw corrupt(`the state is at ${index}, but the log begins only at ${log.firstIndex()}`);
   }
 }
 
@@ -257,14 +219,12 @@ function checkStateReachesLog(id: GroupId, { log, state }: GroupStore): void {
  * Entries are applied when they are on disk. So a log without the last applied entry has lost
  * entries, and perhaps a vote. No repair of the state can mend that.
  */
-function checkLogReachesState(id: GroupId, { log, state }: GroupStore): void {
+function checkLogReachesState({ log, state }: ReplicaStore): void {
   const { index, term } = state.flushed;
   if (index > log.lastIndex()) {
-    throw corrupt(`the state of group ${id} is at ${index}, but its log ends at ${log.lastIndex()}`);
+    throw corrupt(`the state is at ${index}, but the log ends at ${log.lastIndex()}`);
   }
   if (index > 0 && log.term(index) !== term) {
-    throw corrupt(
-      `the state of group ${id} was made from entry ${index} of term ${term}, its log has term ${log.term(index)}`,
-    );
+    throw corrupt(`the state was made from entry ${index} of term ${term}, the log has term ${log.term(index)}`);
   }
 }

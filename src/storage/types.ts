@@ -1,31 +1,24 @@
 /**
  * Store is the interface between the driver and the disk: one `Store` per node, with a `LogStore`
- * and a `StateStore` for each Raft group. Two implementations pass the same conformance suites:
- * LevelDB (`level-store.ts`) and memory (`memory-store.ts`). For tests, the one in memory can also
- * lose unsynced data, fail and stall.
+ * and a `StateStore`. Two implementations pass the same conformance suites: LevelDB
+ * (`level-store.ts`) and memory (`memory-store.ts`). For tests, the one in memory can also lose
+ * unsynced data, fail and stall.
  *
  * It uses callbacks instead of promises. So the replica loop runs unchanged in the simulator, where
  * a write ends when the simulator decides.
  */
 import type { DamagedRecord } from './record.ts';
 import type { KvorumError } from '../errors.ts';
-import type { Entry, GroupId, HardState, IndexedConfiguration, LogReader, SnapshotMeta } from '../raft/types.ts';
+import type { Entry, HardState, IndexedConfiguration, LogReader, SnapshotMeta } from '../raft/types.ts';
 
-export interface Store {
+export interface Store extends ReplicaStore {
   /** Data format that the store has since it was opened. */
   readonly format: number;
-  /**
-   * Returns the log, state and small records of a group, created empty on first use. Returns the
-   * same object each time.
-   */
-  group(id: GroupId): GroupStore;
-  /** Returns the groups found on disk. */
-  groups(): readonly GroupId[];
   /** Small node-wide records (identity, boot epoch, member map …), read into memory at open. */
   readonly node: NodeRecords;
   /**
-   * Writes everything that all groups and `node` have staged since the last commit as one batch.
-   * Calls back when the batch is written; with `sync: true`, when it is on disk.
+   * Writes everything that `log`, `state` and `node` have staged since the last commit as one
+   * batch. Calls back when the batch is written; with `sync: true`, when it is on disk.
    *
    * Exactly one batch is in flight. Commits that arrive meanwhile are merged into the next batch,
    * which is synced if any of them is. Their callbacks run in order, after the batch.
@@ -96,17 +89,18 @@ export interface NodeRecords {
   set(name: string, value: unknown): void;
 }
 
-export interface GroupStore {
+/** The parts of a store that a replica uses. */
+export interface ReplicaStore {
   readonly log: LogStore;
   readonly state: StateStore;
 }
 
 /**
- * The log of one group. Reads include staged data at once. Staged data becomes durable with a
+ * The Raft log. Reads include staged data at once. Staged data becomes durable with a
  * synced `Store.commit`.
  */
 export interface LogStore extends LogReader {
-  /** Hard state found at open; {term: 0, vote: null, commit: 0} for a new group. */
+  /** Hard state found at open; {term: 0, vote: null, commit: 0} for a new store. */
   readonly hardState: HardState;
   readonly configurations: readonly IndexedConfiguration[];
   /**
@@ -180,7 +174,7 @@ export interface ScanOptions {
 }
 
 /**
- * The applied state of one group: an in-memory overlay (applied, not flushed yet) over the
+ * The applied state: an in-memory overlay (applied, not flushed yet) over the
  * database. The writes between two `seal` calls form a unit. A flush writes whole units, and each
  * batch contains the position of its last unit. So a restart applies each entry exactly once.
  */

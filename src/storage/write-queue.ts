@@ -8,7 +8,7 @@
  */
 import { KvorumError, messageOf } from '../errors.ts';
 import { nextLink, type ChainLink } from './chain.ts';
-import type { Engine, EngineBatch } from './engine.ts';
+import type { BatchEngine, EngineBatch } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
 import type { StoreStats } from './types.ts';
 
@@ -56,7 +56,7 @@ export function addStats(main: StoreStats, other: StoreStats): StoreStats {
 }
 
 export class WriteQueue {
-  readonly #engine: Engine;
+  readonly #engine: BatchEngine;
   readonly #syncsAll: boolean;
   readonly #writesChain: boolean;
   #link: ChainLink | null;
@@ -85,7 +85,7 @@ export class WriteQueue {
   #writingSinceMs: number | null = null;
 
   constructor(
-    engine: Engine,
+    engine: BatchEngine,
     link: ChainLink | null,
     { syncsAll = false, writesChain = true }: WriteQueueOptions = {},
   ) {

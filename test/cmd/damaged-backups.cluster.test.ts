@@ -60,7 +60,7 @@ async function verdictOn(bytes: Buffer): Promise<{ readonly code: number; readon
   if (code === 0) {
     const store = await openLevelStore({ directory: dataDir });
     try {
-      await loadMachine(store.group(1));
+      await loadMachine(store);
     } finally {
       await store.close();
     }

@@ -36,8 +36,8 @@ async function copyFrom(template: string): Promise<void> {
 async function expectState({ writes, count }: Model, losses: Losses | null): Promise<void> {
   const store = await openLevelStore({ directory: dataDir });
   try {
-    expect(store.group(1).state.flushed.sum).toBeTypeOf('number');
-    const { kv, coordinator } = await loadMachine(store.group(1));
+    expect(store.state.flushed.sum).toBeTypeOf('number');
+    const { kv, coordinator } = await loadMachine(store);
     const isUnknown = (revision: number): boolean =>
       losses?.unknownRevisions.some(({ from, to }) => revision >= from && revision <= (to ?? Infinity)) === true;
     for (const [key, history] of writes) {

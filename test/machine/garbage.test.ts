@@ -14,7 +14,7 @@ const BATCHES = 8;
 /** Returns the old bytes of a numbered write whose state is not flushed. */
 async function bytesOf(operationOf: (sequence: number, lease: string) => Operation): Promise<number> {
   const store = await openMemoryStore();
-  const { state } = store.group(1);
+  const { state } = store;
   const machine = new Machine(state);
   machine.restored();
   const apply = (operation: Operation, once: Once | null = null): CommandResult => {

@@ -29,12 +29,11 @@ test.for([
   const harness = levelHarness();
   const store = await harness.open();
   onTestFinished(() => store.close().then(() => harness.dispose()));
-  const group = store.group(0);
-  const machine = new Machine(group.state);
+  const machine = new Machine(store.state);
   machine.restored();
   const apply = (operation: Operation) => machine.apply(entry(machine.appliedIndex + 1, 'command', command(operation)));
   const flush = async (): Promise<void> => {
-    applyTo(group, machine.appliedIndex, 1);
+    applyTo(store, machine.appliedIndex, 1);
     await commit(store);
     await settled(store);
   };

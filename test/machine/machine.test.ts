@@ -50,15 +50,14 @@ describe('Machine', () => {
   });
 
   it('stops at entries that no correct node proposes', () => {
-    const machine = start(new MemoryView(), { group: 3 });
+    const machine = start(new MemoryView());
     const invariantError = expect.objectContaining({ code: 'ERR_INVARIANT' });
     expect(() => machine.apply(entry(2, 'noop'))).toThrow(invariantError);
     expect(() => machine.apply(entry(0, 'noop'))).toThrow(invariantError);
     expect(() => machine.apply(entry(1, 'command', bytes('nonsense that is long enough')))).toThrow(
       expect.objectContaining({ code: 'ERR_DATA_VERSION' }),
     );
-    expect(() => machine.apply(entry(1, 'command', command(put('a'), { group: 4 })))).toThrow(invariantError);
-    machine.apply(entry(1, 'command', command(put('a'), { group: 3 }), 5));
+    machine.apply(entry(1, 'command', command(put('a')), 5));
     expect(() => machine.apply(entry(1, 'noop', NOTHING, 5))).toThrow(invariantError);
     expect(() => machine.apply(entry(2, 'noop', NOTHING, 4))).toThrow(invariantError);
     expect(() => machine.restore({ key: NOTHING, value: NOTHING })).toThrow(invariantError);

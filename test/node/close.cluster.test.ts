@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { startNode } from '../../src/index.ts';
-import { GroupState } from '../../src/storage/state-store.ts';
+import { StoredState } from '../../src/storage/state-store.ts';
 
 let directory: string | null = null;
 
@@ -18,7 +18,7 @@ describe('closing a node', () => {
     const dataDir = join(directory, 'n1');
     const node = await startNode({ dataDir });
     await node.put('a', '1');
-    const flush = vi.spyOn(GroupState.prototype, 'stageFlush').mockImplementation(() => {
+    const flush = vi.spyOn(StoredState.prototype, 'stageFlush').mockImplementation(() => {
       throw new Error('no space left on device');
     });
     await node.close();

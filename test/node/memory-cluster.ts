@@ -71,10 +71,9 @@ export class MemoryNode {
         schedule: (task) => void time.schedule(this.cluster.writeMs, task),
         now: () => time.now,
       }));
-    const group = this.store.group(1);
-    if (group.log.lastIndex() === 0) {
+    if (this.store.log.lastIndex() === 0) {
       const members = ids.map((id) => ({ id, name: `n${id}`, peerId: `p${id}`, address: `n${id}:1` }));
-      stageFirstEntries(1, group, { clusterId: CLUSTER, members });
+      stageFirstEntries(this.store, { clusterId: CLUSTER, members });
       this.store.commit(true, () => {});
     }
     this.failure = null;
@@ -122,11 +121,10 @@ export class MemoryNode {
       budget: new Budget(1024 ** 3, env),
       env,
       wallTime: () => env.wallTime(),
-      group: 1,
       id: this.id,
       clusterId: CLUSTER,
       bootEpoch,
-      store: group,
+      store: this.store,
       trust: trustOf(this.store.node),
       raft: TEST_RAFT,
       limits: { ...TEST_LIMITS, ...limits },
@@ -140,7 +138,7 @@ export class MemoryNode {
       failed: (error) => this.loop.fail(error),
       createCore: createRaft,
     });
-    this.loop.add(this.replica);
+    this.loop.attach(this.replica);
     this.loop.start();
     for (const id of ids) if (id !== this.id) this.transport.connect(`n${id}:1`);
     this.#stop = () => env.stop();

@@ -37,13 +37,13 @@ describe('seeded defects', () => {
       for (let i = 0; i < 5; i++) void leader.put(`k${i}`, value, 10_000).finally(() => open--);
       await cluster.time.run(() => {
         for (const { store } of cluster.nodes) {
-          const { log, state } = store.group(1);
+          const { log, state } = store;
           expect(log.firstIndex() - 1).toBeLessThanOrEqual(state.flushed.index);
         }
         return open === 0;
       }, 10_000);
     }
-    expect(leader.store.group(1).log.firstIndex()).toBeGreaterThan(2);
+    expect(leader.store.log.firstIndex()).toBeGreaterThan(2);
     for (const node of cluster.nodes) await node.crash();
   });
 
@@ -56,7 +56,7 @@ describe('seeded defects', () => {
     const written = follower.put('a', 'b').finally(() => ends++);
     await cluster.time.pass(50);
     const result = { ok: true, revision: 77, created: true } as const;
-    const frame = { group: 1, request: 1, first: 0, answers: [{ error: null, result, retry: false }] };
+    const frame = { request: 1, first: 0, answers: [{ error: null, result, retry: false }] };
     follower.replica.resultFrame(leader.id, { ...frame, bootEpoch: 0 });
     await cluster.time.pass(50);
     expect(ends).toBe(0);
@@ -71,7 +71,7 @@ describe('seeded defects', () => {
     const other = cluster.nodes.find((node) => node !== leader) as MemoryNode;
     const { lastIndex } = leader.replica.core.status();
     const commands = [new Uint8Array(40)];
-    leader.replica.proposeFrame(other.id, { group: 1, bootEpoch: 1, request: 9, timeoutMs: 1000, commands });
+    leader.replica.proposeFrame(other.id, { bootEpoch: 1, request: 9, timeoutMs: 1000, commands });
     await cluster.time.pass(300);
     expect(cluster.nodes.map(({ failure }) => failure)).toEqual([null, null, null]);
     expect(leader.replica.core.status().lastIndex).toBe(lastIndex);
@@ -87,7 +87,7 @@ describe('seeded defects', () => {
     await cluster.time.run(() => leader.replica.core.status().firstIndex > 100, 5000);
     await late.start(disk);
     // Reading a large state takes a while.
-    const { state } = late.store.group(1);
+    const { state } = late.store;
     const scan = state.scan.bind(state);
     let scanned = (): void => {};
     state.scan = async (...bounds) => {
@@ -96,7 +96,7 @@ describe('seeded defects', () => {
       });
       return scan(...bounds);
     };
-    await cluster.time.run(() => late.store.group(1).log.firstIndex() > 100, 20_000);
+    await cluster.time.run(() => late.store.log.firstIndex() > 100, 20_000);
     for (let i = 0; i < 20; i++) await cluster.settle(leader.put('during', String(i)));
     await cluster.time.pass(200);
     expect(late.failure).toBeNull();

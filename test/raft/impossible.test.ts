@@ -116,18 +116,13 @@ describe('messages that no correct peer sends', () => {
     const install = { type: 'InstallSnapshot', from: '2', term: 1, snapshot } as const;
     expect(() => solo.step(install)).toThrow('A snapshot of term 2 came in term 1');
   });
-
-  test('a message of another group', () => {
-    const solo = new Solo({ term: 1 });
-    expect(() => solo.host.step({ ...append, group: 2, to: '1' })).toThrow('the core of another group');
-  });
 });
 
 describe('messages that are not meant for this node', () => {
   test('to the id that was here before, and its own come back, change nothing', () => {
     const solo = new Solo({ term: 1 });
     const before = solo.status;
-    const heartbeat = { type: 'Heartbeat', group: 1, term: 5, commit: 0, round: 1 } as const;
+    const heartbeat = { type: 'Heartbeat', term: 5, commit: 0, round: 1 } as const;
     solo.host.step({ ...heartbeat, from: '2', to: '7' });
     solo.host.step({ ...heartbeat, from: '1', to: '1' });
     solo.settle();

@@ -104,7 +104,7 @@ describe('a follower', () => {
     deliver('1', '2');
     cluster.links.clear();
     // Node 3 lacks both entries. Only its request reaches node 2 before that disk has finished.
-    const envelope = { group: 1, from: '3', to: '2', term: 2 };
+    const envelope = { from: '3', to: '2', term: 2 };
     const request = { type: 'VoteRequest', preVote: false, transfer: true, lastIndex: 1, lastTerm: 1 } as const;
     cluster.act('2', (host) => host.step({ ...envelope, ...request }));
     finish('2');
@@ -117,7 +117,7 @@ describe('a follower', () => {
     deliver('1', '2');
     cluster.links.clear();
     const entries = [{ index: 2, term: 2, kind: 'noop', data: new Uint8Array(0) }] as const;
-    const message = { type: 'Append', group: 1, from: '3', to: '2', term: 2, prevIndex: 1, prevTerm: 1 } as const;
+    const message = { type: 'Append', from: '3', to: '2', term: 2, prevIndex: 1, prevTerm: 1 } as const;
     cluster.act('2', (host) => host.step({ ...message, commit: 1, entries }));
     finish('2');
     expect(commitOf('2')).toBe(1);
@@ -153,7 +153,7 @@ describe('a leader vouches', () => {
     elect('1');
     for (const from of ['2', '3']) {
       const empty = { rejected: false, index: 0, hintIndex: 0, hintTerm: 0 };
-      cluster.act('1', (host) => host.step({ type: 'AppendResponse', group: 1, from, to: '1', term: 1, ...empty }));
+      cluster.act('1', (host) => host.step({ type: 'AppendResponse', from, to: '1', term: 1, ...empty }));
     }
     write();
     expect([commitOf('1'), vouchedTo()]).toEqual([0, []]);

@@ -249,7 +249,7 @@ describe('§5.2 Leader election', () => {
       const node = new CoreCluster().add(id, FIVE, { heartbeatTicks: 2, random: () => random });
       node.start();
       const { core } = node;
-      core.step({ type: 'Heartbeat', group: core.status().group, from: '2', to: id, term: 1, commit: 0, round: 1 });
+      core.step({ type: 'Heartbeat', from: '2', to: id, term: 1, commit: 0, round: 1 });
       let ticks = 0;
       for (; core.status().role === 'follower'; ticks++) core.tick();
       return ticks;
@@ -551,7 +551,7 @@ describe('§5.5 Follower and candidate crashes', () => {
   test('figure 2: term, vote and log are on stable storage before an answer', () => {
     const solo = new Solo();
     const { host } = solo;
-    host.step({ group: 1, to: '1', ...append('2', 1, { entries: [entry(1, 1)] }) });
+    host.step({ to: '1', ...append('2', 1, { entries: [entry(1, 1)] }) });
     while (host.takeReady() !== null);
     expect(solo.take('AppendResponse')).toEqual([]);
     solo.settle();
@@ -565,7 +565,7 @@ describe('§5.5 Follower and candidate crashes', () => {
       lastTerm: 1,
       transfer: true,
     };
-    host.step({ group: 1, to: '1', ...ask });
+    host.step({ to: '1', ...ask });
     while (host.takeReady() !== null);
     expect(solo.take('VoteResponse')).toEqual([]);
     solo.settle();
@@ -641,7 +641,7 @@ describe('thesis §6.4 Processing read-only queries', () => {
     solo.propose('x');
     const served: (number | null)[] = [];
     // Committed and in a Ready, but not applied.
-    const message = { group: 1, to: '1', from: '2', term: solo.status.term } as const;
+    const message = { to: '1', from: '2', term: solo.status.term } as const;
     host.step({ ...message, type: 'AppendResponse', rejected: false, index: 2, hintIndex: 0, hintTerm: 0 });
     while (host.takeReady() !== null);
     host.readIndex((index) => served.push(index));

@@ -19,7 +19,7 @@ describe('a restore', () => {
     expect(core.restore(at(3, 2), 2)).toBe(true);
     expect(core.ready()).toMatchObject({ restored: at(3, 2), snapshot: null, mustSync: true, committed: [] });
     expect(core.status()).toMatchObject({ firstIndex: 1, lastIndex: 5, commit: 3, applied: 3 });
-    core.step({ type: 'Heartbeat', group: 1, from: '2', to: '1', term: 2, round: 2, commit: 5 });
+    core.step({ type: 'Heartbeat', from: '2', to: '1', term: 2, round: 2, commit: 5 });
     expect(core.ready().committed.map(({ index }) => index)).toEqual([4, 5]);
   });
 

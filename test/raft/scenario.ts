@@ -226,9 +226,8 @@ export class Scenario {
         break;
       case 'timeout-now':
         this.#each(words, (host) => {
-          const { group } = host.options;
           const { term } = host.status;
-          host.step({ type: 'TimeoutNow', group, from: options.get('from') ?? '', to: host.id, term });
+          host.step({ type: 'TimeoutNow', from: options.get('from') ?? '', to: host.id, term });
         });
         break;
       case 'tick':

@@ -9,7 +9,7 @@ describe('seeded defects', () => {
   test('own-vote-before-disk: a write that was under way before the campaign does not carry the vote', () => {
     const solo = new Solo({ members: configuration(['1']), term: 1, options: { random: () => 0 } });
     const { host } = solo;
-    const append = { type: 'Append', group: 1, from: '2', to: '1', term: 2 } as const;
+    const append = { type: 'Append', from: '2', to: '1', term: 2 } as const;
     host.step({ ...append, prevIndex: 0, prevTerm: 0, commit: 0, entries: [entry(1, 2)] });
     // The write of the entry and of term 2 is pending when the node campaigns, but not for so long
     // that the disk counts as stalled.

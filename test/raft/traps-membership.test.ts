@@ -351,7 +351,6 @@ describe('the leader’s progress table', () => {
     // Checked before the next step, because the write of C_new would hide the bug.
     const ack = {
       type: 'AppendResponse',
-      group: 1,
       to: '1',
       term: 1,
       rejected: false,

@@ -321,7 +321,7 @@ describe('6. disks (the crash at every step is in crash.test.ts)', () => {
     const solo = new Solo({ members: FIVE });
     const { host } = solo;
     const leader = (from: NodeId, term: number, entries: Entry[]): void => {
-      host.step({ type: 'Append', group: 1, from, to: '1', term, prevIndex: 0, prevTerm: 0, commit: 0, entries });
+      host.step({ type: 'Append', from, to: '1', term, prevIndex: 0, prevTerm: 0, commit: 0, entries });
       while (host.takeReady() !== null);
     };
     // Entry 1 has term 1, then term 2, and then term 1 again, sent by a leader of term 3 that had
@@ -349,7 +349,7 @@ describe('6. disks (the crash at every step is in crash.test.ts)', () => {
     const solo = new Solo({ options: { maxCachedBytes: 0 } });
     const { host } = solo;
     const step = (from: NodeId, term: number, entries: Entry[], commit: number): void =>
-      host.step({ type: 'Append', group: 1, from, to: '1', term, prevIndex: 0, prevTerm: 0, commit, entries });
+      host.step({ type: 'Append', from, to: '1', term, prevIndex: 0, prevTerm: 0, commit, entries });
     step('2', 1, [entry(1, 1, 'old'), entry(2, 1, 'old')], 0);
     while (host.takeReady() !== null);
     step('3', 2, [entry(1, 2, 'new'), entry(2, 2, 'new')], 2);
@@ -391,13 +391,13 @@ describe('6. disks (the crash at every step is in crash.test.ts)', () => {
     while (solo.status.role === 'follower') solo.tick();
     solo.take();
     const { term } = solo.status;
-    host.step({ type: 'VoteResponse', group: 1, from: '2', to: '1', term: term + 1, preVote: true, granted: true });
+    host.step({ type: 'VoteResponse', from: '2', to: '1', term: term + 1, preVote: true, granted: true });
     while (host.takeReady() !== null);
     expect(solo.status).toMatchObject({ role: 'candidate', term: term + 1 });
     expect(solo.take('VoteRequest')).toEqual([]);
     // The votes of the other nodes alone do not elect it either.
     for (const from of ['2', '3']) {
-      host.step({ type: 'VoteResponse', group: 1, from, to: '1', term: term + 1, preVote: false, granted: true });
+      host.step({ type: 'VoteResponse', from, to: '1', term: term + 1, preVote: false, granted: true });
     }
     expect(solo.status.role).toBe('candidate');
     solo.settle();
@@ -694,7 +694,7 @@ describe('10. a frozen disk', () => {
       host.tick();
       while (host.takeReady() !== null);
       const { term, lastIndex: index } = host.status;
-      const common = { group: 1, to: '1', term };
+      const common = { to: '1', term };
       for (const from of answering) host.step({ ...common, type: 'HeartbeatResponse', from, round: 0 });
       const accepted = { type: 'AppendResponse', rejected: false, index, hintIndex: 0, hintTerm: 0 } as const;
       for (const from of writing) host.step({ ...common, ...accepted, from });

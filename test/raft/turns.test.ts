@@ -124,7 +124,7 @@ describe('messages', () => {
     solo.propose('a');
     solo.take();
     const ack = { type: 'AppendResponse', rejected: false, index: 2, hintIndex: 0, hintTerm: 0 } as const;
-    solo.host.step({ ...ack, group: 1, from: '2', to: '1', term: solo.status.term });
+    solo.host.step({ ...ack, from: '2', to: '1', term: solo.status.term });
     solo.host.takeReady();
     expect(solo.take()).toEqual([]);
     solo.host.apply();
@@ -140,7 +140,7 @@ describe('messages', () => {
     solo.propose('a');
     solo.take();
     const ack = { type: 'AppendResponse', rejected: false, index: 2, hintIndex: 0, hintTerm: 0 } as const;
-    solo.host.step({ ...ack, group: 1, from: '2', to: '1', term: solo.status.term });
+    solo.host.step({ ...ack, from: '2', to: '1', term: solo.status.term });
     solo.host.takeReady();
     solo.host.tick();
     solo.host.takeReady();
@@ -237,7 +237,7 @@ describe('the disk', () => {
   test('a write under way says nothing about the snapshot that replaces its log meanwhile', () => {
     const solo = new Solo({ log: [1], term: 1, commit: 1 });
     const { host } = solo;
-    const append = { type: 'Append', group: 1, from: '2', to: '1' } as const;
+    const append = { type: 'Append', from: '2', to: '1' } as const;
     const entries = [entry(2, 1), entry(3, 1), entry(4, 1), entry(5, 1)];
     host.step({ ...append, term: 1, prevIndex: 1, prevTerm: 1, commit: 1, entries });
     host.takeReady();

@@ -22,7 +22,6 @@ const HOUR_MS = 3_600_000;
 const QUOTA_BYTES = 400_000;
 const KEEP_REVISIONS = 2000;
 const LOG_KEEP_BYTES = 200_000;
-const GROUP = 1;
 /** Mean time between two activities. */
 const EVERY_MS = 4000;
 const KEYS = 300;
@@ -422,7 +421,7 @@ export class Churn {
   #stored(node: SimNode): { log: number; overlay: number } {
     const store = this.#stores.get(node);
     if (store === undefined) return { log: 0, overlay: 0 };
-    const { log, state } = store.group(GROUP);
+    const { log, state } = store;
     return { log: log.bytes, overlay: state.overlayBytes };
   }
 
@@ -502,7 +501,7 @@ export class Churn {
     node.crash({ keepUnsynced: Infinity });
     const store = await openMemoryStore({ disk: node.disk });
     const counts: Record<string, number> = {};
-    await store.group(GROUP).state.scan(({ key }) => {
+    await store.state.scan(({ key }) => {
       const table = TABLE_NAMES[key[0] as number] ?? 'unknown';
       counts[table] = (counts[table] ?? 0) + 1;
     });

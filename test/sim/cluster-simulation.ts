@@ -37,7 +37,6 @@ const MAX_FLUSH_ROUNDS = 30;
 /** Virtual milliseconds for the background check of the largest simulated state, and a repair. */
 const HEALING_MS = 300_000;
 const LOOK_MS = 3000;
-const GROUP = 1;
 /** From time zero to January 2027: since 2026 the numbers of a new cluster count from the clock. */
 const TO_2027_MS = 100_000_000_000;
 
@@ -312,7 +311,7 @@ export class ClusterSimulation {
     const records: string[] = [];
     try {
       const store = await openMemoryStore({ disk: node.disk });
-      await store.group(GROUP).state.scan(({ key, value }) => {
+      await store.state.scan(({ key, value }) => {
         records.push(recordText(key, value));
       });
       return records;

@@ -3,8 +3,8 @@
  * moment. The image is made of the staged operations and the commits that were reported. The
  * invariants compare promises with it, and each restart compares the opened store with it.
  */
-import type { Entry, GroupId, HardState, IndexedConfiguration, LogReader } from '../../src/raft/types.ts';
-import type { GroupStore, LogStore, SnapshotReceiver, StateStore, Store } from '../../src/storage/types.ts';
+import type { Entry, HardState, IndexedConfiguration, LogReader } from '../../src/raft/types.ts';
+import type { LogStore, SnapshotReceiver, StateStore, Store } from '../../src/storage/types.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
 import { DiskImage } from '../support/raft/disk.ts';
 import type { CoverageMarks } from './coverage-marks.ts';
@@ -115,24 +115,12 @@ function describe(image: { readonly hardState: HardState; firstIndex(): number; 
   return `[${image.firstIndex()}, ${image.lastIndex()}] term ${term} vote ${vote ?? '-'}`;
 }
 
-/** Wraps the store, and keeps a shadow of its group's log. */
+/** Wraps the store, and keeps a shadow of its log. */
 export function observeStore(store: Store, shadow: LogShadow, marks: CoverageMarks, simNode: SimNode): Store {
   shadow.reopened();
-  const groups = new Map<GroupId, GroupStore>();
-  const group = (id: GroupId): GroupStore => {
-    const known = groups.get(id);
-    if (known !== undefined) return known;
-    const { log, state } = store.group(id);
-    const observed = {
-      log: observeLog(log, shadow, marks, simNode),
-      state: observeState(state, marks, simNode),
-    };
-    groups.set(id, observed);
-    return observed;
-  };
   return {
-    group,
-    groups: () => store.groups(),
+    log: observeLog(store.log, shadow, marks, simNode),
+    state: observeState(store.state, marks, simNode),
     format: store.format,
     node: {
       get: (name) => store.node.get(name),

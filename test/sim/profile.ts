@@ -69,7 +69,6 @@ export function drawProfile(random: Random): Profile {
     ids,
     configuration: initial,
     options: {
-      group: 1,
       electionTicks: 10,
       heartbeatTicks: random.between(1, 3),
       maxAppendBytes: random.pick([1, 40, 200, 65_536]),

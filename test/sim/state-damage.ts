@@ -9,13 +9,11 @@ import {
 import { encodeRecord, recordKey } from '../../src/machine/record-table.ts';
 import { nameOfRecord } from '../../src/machine/record-name.ts';
 import { TABLES } from '../../src/machine/tables.ts';
-import { KIND, STATE_PREFIX_BYTES, groupKey, keyGeneration, stateKey } from '../../src/storage/keys.ts';
+import { KIND, STATE_PREFIX_BYTES, smallKey, keyGeneration, stateKey } from '../../src/storage/keys.ts';
 import type { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
 import { decodeNumbers, encodeState, RECORD_HEADER_BYTES } from '../../src/storage/record.ts';
 import { isPointer } from '../../src/storage/value-files/pointer-record.ts';
 import type { Random } from '../../src/testing/random.ts';
-
-const GROUP = 1;
 
 export function stored(disk: MemoryDisk, key: Uint8Array): Uint8Array {
   let found!: Uint8Array;
@@ -103,7 +101,7 @@ export function alterVersion(disk: MemoryDisk, keys: readonly Uint8Array[], rng:
 
 /** Stores a counter that no entry has written, with right checksums. */
 export function addCounter(disk: MemoryDisk): string | null {
-  const positionKey = groupKey(KIND.stateMeta, GROUP);
+  const positionKey = smallKey(KIND.stateMeta);
   if (!disk.keys().some((key) => Buffer.compare(key, positionKey) === 0)) return null;
   let generation: number;
   try {
@@ -114,11 +112,11 @@ export function addCounter(disk: MemoryDisk): string | null {
   }
   if (!stateKeys(disk).some((key) => keyGeneration(key) === generation)) return null;
   const key = recordKey(TABLES.counters, 'never-written');
-  disk.insert(stateKey(GROUP, generation, key), encodeState(key, encodeRecord(key, [7]).bytes));
+  disk.insert(stateKey(generation, key), encodeState(key, encodeRecord(key, [7]).bytes));
   return 'adds a counter';
 }
 
 /** Deletes the sum, so that the state looks like one that an earlier release has written. */
 export function dropSum(disk: MemoryDisk): void {
-  disk.remove(groupKey(KIND.sum, GROUP));
+  disk.remove(smallKey(KIND.sum));
 }

@@ -159,9 +159,9 @@ export class StateFaults {
 
 async function isIntact({ disk }: SimNode): Promise<boolean> {
   try {
-    const group = (await openMemoryStore({ disk: disk.copy({}) })).group(1);
-    await loadMachine(group);
-    for await (const _ of readSteps(verified(group.state.openSnapshot())));
+    const store = await openMemoryStore({ disk: disk.copy({}) });
+    await loadMachine(store);
+    for await (const _ of readSteps(verified(store.state.openSnapshot())));
     return true;
   } catch (error) {
     if (KvorumError.is(error, 'ERR_CORRUPT')) return false;

@@ -77,7 +77,7 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
     expect(acknowledged).toBeGreaterThan(10);
     expect(refused).toBe(5);
     const store = await openLevelStore({ directory });
-    const { log } = store.group(1);
+    const { log } = store;
     expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
     expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
     await store.close();
@@ -86,13 +86,13 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
   it('without room for a table: a scan of the state does not flush, so writes go on', async () => {
     const store = await openLevelStore({ directory: join(mountPoint, 'data') });
     try {
-      const { state } = store.group(1);
+      const { state } = store;
       const receiver = await state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
       await receiver.write(
         Array.from({ length: 1250 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value: randomBytes(2000) })),
       );
       receiver.stageInstall({ index: 9, term: 2, configuration: EMPTY_CONFIGURATION });
-      store.group(1).log.reset(9, 2);
+      store.log.reset(9, 2);
       await commit(store);
       let count = 0;
       await state.scan(() => count++);
@@ -107,7 +107,7 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
   it('without room for the last table of a first snapshot: the error names the cause', async () => {
     const store = await openLevelStore({ directory: join(mountPoint, 'data') });
     try {
-      const receiver = await store.group(1).state.receiveFirst({ source: 'backup', index: 9, term: 2 });
+      const receiver = await store.state.receiveFirst({ source: 'backup', index: 9, term: 2 });
       // The records fit once, in the write-ahead file.
       await receiver.write(
         Array.from({ length: 1250 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value: randomBytes(2000) })),
@@ -134,7 +134,7 @@ describe('a killed process', () => {
       }
       expect(acknowledged).toBeGreaterThanOrEqual(until);
       const store = await openLevelStore({ directory });
-      const { log } = store.group(1);
+      const { log } = store;
       expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
       expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
       acknowledged = log.lastIndex();

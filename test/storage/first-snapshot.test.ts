@@ -42,19 +42,19 @@ async function sendRest(receiver: SnapshotReceiver): Promise<void> {
 
 function stageInstall(store: Store, receiver: SnapshotReceiver): void {
   receiver.stageInstall({ index: ID.index, term: ID.term, configuration: EMPTY_CONFIGURATION });
-  store.group(1).log.reset(ID.index, ID.term);
-  store.group(1).log.setHardState({ term: ID.term, vote: null, commit: ID.index });
+  store.log.reset(ID.index, ID.term);
+  store.log.setHardState({ term: ID.term, vote: null, commit: ID.index });
 }
 
 async function contentOf(store: Store): Promise<unknown[]> {
   const records: unknown[] = [];
-  await store.group(1).state.scan(({ key, value }) => records.push([text(key), text(value)]));
+  await store.state.scan(({ key, value }) => records.push([text(key), text(value)]));
   return records;
 }
 
 /** Receives the rest, and installs it. Returns the key after which the sender has resumed. */
 async function complete(store: Store, id = ID): Promise<string | undefined> {
-  const receiver = await store.group(1).state.receiveFirst(id);
+  const receiver = await store.state.receiveFirst(id);
   const after = text(receiver.after ?? undefined);
   await sendRest(receiver);
   stageInstall(store, receiver);
@@ -66,7 +66,7 @@ async function complete(store: Store, id = ID): Promise<string | undefined> {
 async function interrupted(lastOfTables = [1, 3]): Promise<string> {
   const directory = join(testDirectory(), 'n1');
   const store = await open(directory);
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   for (const [at, record] of RECORDS.slice(0, 7).entries()) {
     await receiver.write([record]);
     if (lastOfTables.includes(at)) await fillMemory(receiver);
@@ -90,7 +90,7 @@ async function change(path: string, edit: (file: Buffer) => Buffer): Promise<voi
 
 test('the tables of a first snapshot do not overlap, so LevelDB need not compact them', async () => {
   const directory = testDirectory();
-  const receiver = await (await open(directory)).group(1).state.receiveFirst(ID);
+  const receiver = await (await open(directory)).state.receiveFirst(ID);
   for (const record of RECORDS) {
     await receiver.write([record]);
     await fillMemory(receiver);
@@ -106,7 +106,7 @@ test('the tables of a first snapshot do not overlap, so LevelDB need not compact
 test('a member that is killed after any batch finds no damage, and resumes after its last table', async () => {
   const root = testDirectory();
   const directory = join(root, 'n1');
-  const receiver = await (await open(directory)).group(1).state.receiveFirst(ID);
+  const receiver = await (await open(directory)).state.receiveFirst(ID);
   const resumptions: unknown[] = [];
   const kill = async (): Promise<void> => {
     const copy = join(root, `killed-${resumptions.length}`);
@@ -163,14 +163,14 @@ test('a table that is damaged during the transfer is noticed before its state is
   const directory = await interrupted([0, 1]);
   const table = await fileOfSpare(directory, '.ldb');
   const store = await open(directory);
-  await store.group(1).state.receiveFirst(ID);
+  await store.state.receiveFirst(ID);
   await change(table, (file) => file.fill(file[30]! ^ 1, 30, 31));
   await expect(complete(store).then(() => contentOf(store))).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
 });
 
 test('a snapshot with more large records than one batch has copies of pointers keeps them all', async () => {
   const store = await openMemoryStore({ disk: new MemoryDisk({ hasLogFiles: true }) });
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   const value = new Uint8Array(300);
   await receiver.write(Array.from({ length: 5001 }, (_, at) => ({ key: Uint8Array.of(at >> 8, at), value })));
   await receiver.finish();
@@ -188,8 +188,8 @@ test('another snapshot replaces the interrupted one', async () => {
 test('a start deletes the interrupted snapshot of a member that has caught up by the log', async () => {
   const directory = await interrupted();
   const store = await open(directory);
-  store.group(1).log.append(entries(1, 1, 1));
-  applyTo(store.group(1), 1, 1);
+  store.log.append(entries(1, 1, 1));
+  applyTo(store, 1, 1);
   await commit(store);
   await store.close();
   await open(directory);
@@ -199,15 +199,15 @@ test('a start deletes the interrupted snapshot of a member that has caught up by
 test('a member that receives only large records resumes within 16 MiB of its last one', async () => {
   const directory = join(testDirectory(), 'n1');
   const store = await open(directory);
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   for (let at = 10; at < 30; at++) await receiver.write([{ key: bytes(`key ${at}`), value: new Uint8Array(2 ** 20) }]);
   await store.close();
-  expect(text((await (await open(directory)).group(1).state.receiveFirst(ID)).after ?? undefined)).toBe('key 25');
+  expect(text((await (await open(directory)).state.receiveFirst(ID)).after ?? undefined)).toBe('key 25');
 });
 
 test('the counters of the store have the first snapshot, and show a flush that hangs', async () => {
   const store = await open(testDirectory());
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   const { promise: hang, resolve } = Promise.withResolvers<void>();
   const { compactRange } = ClassicLevel.prototype;
   const flush = vi.spyOn(ClassicLevel.prototype, 'compactRange').mockImplementationOnce(function (
@@ -231,7 +231,7 @@ test('the counters of the store have the first snapshot, and show a flush that h
 
 test('a snapshot whose last table cannot be written is not installed', async () => {
   const store = await open(testDirectory());
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   // LevelDB reports no failure of this call.
   vi.spyOn(ClassicLevel.prototype, 'compactRange').mockResolvedValueOnce();
   await expect(sendRest(receiver)).rejects.toMatchObject({ code: 'ERR_OVERLOADED' });
@@ -241,26 +241,26 @@ test('a snapshot whose last table cannot be written is not installed', async () 
 test('a state that is written while its first snapshot arrives is not replaced under its readers', async () => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   const store = await openMemoryStore({ disk });
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   await receiver.write(RECORDS);
-  store.group(1).log.append(entries(1, 1, 1));
-  applyTo(store.group(1), 1, 1);
+  store.log.append(entries(1, 1, 1));
+  applyTo(store, 1, 1);
   await commit(store);
   await expect(receiver.finish()).rejects.toMatchObject({ code: 'ERR_OVERLOADED' });
   receiver.discard();
-  await sendRest(await store.group(1).state.receiveFirst(ID));
+  await sendRest(await store.state.receiveFirst(ID));
   expect(disk.spare).toBeNull();
 });
 
 test('a spare database that cannot be deleted is not taken for a later snapshot', async () => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   let store = await openMemoryStore({ disk });
-  await (await store.group(1).state.receiveFirst(ID)).write(RECORDS.slice(0, 1));
+  await (await store.state.receiveFirst(ID)).write(RECORDS.slice(0, 1));
   store = await store.crash();
   vi.spyOn(store.disk, 'removeSpare').mockImplementation(() => {
     throw new Error('EBUSY');
   });
-  const receiver = await store.group(1).state.receiveSnapshot(ID);
+  const receiver = await store.state.receiveSnapshot(ID);
   await sendRest(receiver);
   stageInstall(store, receiver);
   await commit(store);
@@ -270,7 +270,7 @@ test('a spare database that cannot be deleted is not taken for a later snapshot'
 test.each([0, 1, 2])('a power failure after %i writes of the installation loses no record', async (writes) => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   let store = await openMemoryStore({ disk });
-  const receiver = await store.group(1).state.receiveFirst(ID);
+  const receiver = await store.state.receiveFirst(ID);
   await sendRest(receiver);
   disk.hold();
   stageInstall(store, receiver);
@@ -283,5 +283,5 @@ test.each([0, 1, 2])('a power failure after %i writes of the installation loses 
   store = await store.crash();
   if (writes === 0) expect(await complete(store)).toBe('key 7');
   expect(await contentOf(store)).toEqual(WHOLE);
-  expect(store.group(1).state.flushed.index).toBe(ID.index);
+  expect(store.state.flushed.index).toBe(ID.index);
 });

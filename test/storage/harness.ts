@@ -6,7 +6,7 @@ import type { Entry } from '../../src/raft/types.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import type { EngineStore } from '../../src/storage/store.ts';
-import type { GroupStore, Store } from '../../src/storage/types.ts';
+import type { ReplicaStore, Store } from '../../src/storage/types.ts';
 
 export interface Harness {
   readonly name: string;
@@ -96,9 +96,9 @@ export function entries(from: number, to: number, term: number): Entry[] {
 }
 
 /** Applies and stages the state up to the position, as before a compaction of the log. */
-export function applyTo(group: GroupStore, index: number, term: number): void {
-  group.state.seal({ index, term });
-  while (group.state.stageFlush(1024 * 1024) > 0);
+export function applyTo(store: ReplicaStore, index: number, term: number): void {
+  store.state.seal({ index, term });
+  while (store.state.stageFlush(1024 * 1024) > 0);
 }
 
 export const text = (bytes: Uint8Array | undefined): string | undefined =>

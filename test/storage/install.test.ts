@@ -11,24 +11,24 @@ test.each([
 ])('a power failure %s', async (_when, writes, value, [first, last]) => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   let store = await openMemoryStore({ disk });
-  store.group(1).log.append(entries(1, 5, 1));
-  store.group(1).state.put(bytes('key'), bytes('old'));
-  applyTo(store.group(1), 4, 1);
+  store.log.append(entries(1, 5, 1));
+  store.state.put(bytes('key'), bytes('old'));
+  applyTo(store, 4, 1);
   await commit(store);
-  const receiver = await store.group(1).state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
+  const receiver = await store.state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
   await receiver.write([{ key: bytes('key'), value: bytes('new') }]);
 
   disk.hold();
   receiver.stageInstall({ index: 9, term: 2, configuration: EMPTY_CONFIGURATION });
-  store.group(1).log.reset(9, 2);
-  store.group(1).log.setHardState({ term: 2, vote: null, commit: 9 });
+  store.log.reset(9, 2);
+  store.log.setHardState({ term: 2, vote: null, commit: 9 });
   store.commit(true, () => undefined);
   for (let write = 0; write < writes; write++) expect(disk.releaseOne()).toBe(true);
 
   // The second start finds what the first one has completed.
   for (let start = 0; start < 2; start++) {
     store = await store.crash();
-    const { log, state } = store.group(1);
+    const { log, state } = store;
     expect([log.firstIndex(), log.lastIndex()]).toEqual([first, last]);
     expect(state.flushed.index).toBe(value === 'new' ? 9 : 4);
     const found: (string | undefined)[] = [];
@@ -41,10 +41,10 @@ test.each([
 test('a snapshot that is opened before the switch is written has the installed state', async () => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   const store = await openMemoryStore({ disk });
-  const { log, state } = store.group(1);
+  const { log, state } = store;
   log.append(entries(1, 5, 1));
   state.put(bytes('key'), bytes('old'));
-  applyTo(store.group(1), 4, 1);
+  applyTo(store, 4, 1);
   await commit(store);
   const receiver = await state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
   await receiver.write([{ key: bytes('key'), value: bytes('new') }]);

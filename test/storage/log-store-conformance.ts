@@ -12,7 +12,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
     beforeEach(async () => {
       harness = makeHarness();
       store = await harness.open();
-      log = store.group(1).log;
+      log = store.log;
     });
     afterEach(async () => {
       await store.close();
@@ -21,7 +21,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
     const reopen = async (): Promise<void> => {
       await store.close();
       store = await harness.open();
-      log = store.group(1).log;
+      log = store.log;
     };
     const indexes = (from: number, to: number, maxBytes = 1e9): number[] =>
       log.entries(from, to, maxBytes).map(({ index }) => index);
@@ -98,7 +98,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
     it('is cut and compacted within entries that were appended together', async () => {
       log.append(entries(1, 20, 1));
       log.append(entries(21, 40, 1));
-      applyTo(store.group(1), 12, 1);
+      applyTo(store, 12, 1);
       await commit(store);
       log.compact(9);
       await commit(store);
@@ -213,7 +213,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
       log.append(entries(1, 400, 1));
       log.append(entries(401, 600, 2));
       log.append(entries(601, 1000, 3));
-      applyTo(store.group(1), 600, 2);
+      applyTo(store, 600, 2);
       await commit(store);
       const before = log.bytes;
       const check = (): void => {
@@ -246,7 +246,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
 
     it('compacts everything and continues', async () => {
       log.append(entries(1, 300, 1));
-      applyTo(store.group(1), 300, 1);
+      applyTo(store, 300, 1);
       await commit(store);
       log.compact(300);
       expect(log.bytes).toBe(0);
@@ -267,13 +267,13 @@ export function logStoreConformance(makeHarness: () => Harness): void {
 
     it('cleans up after a crash between the mark and the deletions', async () => {
       log.append(entries(1, 5000, 1));
-      applyTo(store.group(1), 5000, 1);
+      applyTo(store, 5000, 1);
       await commit(store);
       log.compact(4990);
       await commit(store);
       await harness.kill(store);
       store = await harness.open();
-      log = store.group(1).log;
+      log = store.log;
       expect([log.firstIndex(), log.lastIndex()]).toEqual([4991, 5000]);
       await settled(store);
       await reopen();
@@ -285,7 +285,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
       await commit(store);
       const resetTo = async (index: number, term: number): Promise<void> => {
         log.reset(index, term);
-        applyTo(store.group(1), index, term);
+        applyTo(store, index, term);
         expect([log.firstIndex(), log.lastIndex(), log.term(index), log.bytes]).toEqual([index + 1, index, term, 0]);
         await commit(store);
         expect([log.firstIndex(), log.lastIndex(), log.term(index), log.bytes]).toEqual([index + 1, index, term, 0]);
@@ -310,7 +310,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
       const flying = commit(store);
       log.append(entries(21, 30, 1));
       log.reset(25, 3);
-      applyTo(store.group(1), 25, 3);
+      applyTo(store, 25, 3);
       log.append(entries(26, 27, 3));
       await flying;
       await commit(store);
@@ -331,7 +331,7 @@ export function logStoreConformance(makeHarness: () => Harness): void {
       await commit(store);
       await reopen();
       expect(log.bytes).toBe(expected);
-      applyTo(store.group(1), 1000, 1);
+      applyTo(store, 1000, 1);
       log.compact(1000);
       expect(log.bytes).toBe(0);
     });

@@ -17,7 +17,7 @@ it('a log that is cut reads each extent once or twice, not once for each entry t
     return made;
   };
   const store = await openMemoryStore({ disk });
-  const { log } = store.group(1);
+  const { log } = store;
   for (let from = 1; from <= 200; from += 50) log.append(entries(from, from + 49, 1));
   await commit(store);
   const bytes = entries(1, 20, 1).reduce((sum, { data }) => sum + data.length, 0);

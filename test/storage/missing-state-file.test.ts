@@ -12,16 +12,15 @@ test('a write that finds its directory gone ends the state, and the log goes on'
   const directory = testDirectory();
   const store = await openLevelStore({ directory, outlivesState: true });
   onTestFinished(() => store.close());
-  const group = store.group(1);
-  group.log.append(entries(1, 2, 1));
+  store.log.append(entries(1, 2, 1));
   await commit(store);
   await rm(join(directory, 'db'), { recursive: true });
 
-  group.state.put(bytes('key'), bytes('large'.repeat(1000)));
-  applyTo(group, 2, 1);
+  store.state.put(bytes('key'), bytes('large'.repeat(1000)));
+  applyTo(store, 2, 1);
   await expect(commit(store)).rejects.toThrow('ENOENT');
-  expect(group.state.failure).toMatchObject({ code: 'ERR_CORRUPT' });
-  group.log.append(entries(3, 3, 1));
+  expect(store.state.failure).toMatchObject({ code: 'ERR_CORRUPT' });
+  store.log.append(entries(3, 3, 1));
   expect(await new Promise((resolve) => store.commit(true, resolve))).toBeNull();
-  expect(group.log.lastIndex()).toBe(3);
+  expect(store.log.lastIndex()).toBe(3);
 });

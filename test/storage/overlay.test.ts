@@ -5,7 +5,7 @@ import { bytes, commit, text } from './harness.ts';
 describe('the overlay', () => {
   test('hides records on disk that were overwritten or deleted, before they are flushed', async () => {
     const store = await openMemoryStore();
-    const { state } = store.group(1);
+    const { state } = store;
     for (const name of ['a', 'b', 'c']) state.put(bytes(name), bytes('old'));
     state.seal({ index: 1, term: 1 });
     state.stageFlush(Infinity);
@@ -23,7 +23,7 @@ describe('the overlay', () => {
 
   test('keeps one value of a key that merged units overwrite, and flushes it with the last position', async () => {
     const store = await openMemoryStore();
-    const { state } = store.group(1);
+    const { state } = store;
     const sizes = new Set<number>();
     for (let index = 1000; index < 2000; index++) {
       state.put(bytes('a'), bytes(String(index)));
@@ -43,7 +43,7 @@ describe('the overlay', () => {
 
   test('refuses an appended key that is not greater than the last one', async () => {
     const store = await openMemoryStore();
-    const { state } = store.group(1);
+    const { state } = store;
     state.append(bytes('h2'), bytes('value'));
     for (const key of ['h1', 'h2', 'h'])
       expect(() => state.append(bytes(key), bytes(''))).toThrow('order of their keys');
@@ -52,7 +52,7 @@ describe('the overlay', () => {
 
   test('never writes records that are deleted before they are flushed', async () => {
     const store = await openMemoryStore();
-    const { state } = store.group(1);
+    const { state } = store;
     let made = 0;
     const later = (name: string): void =>
       state.putLater?.(

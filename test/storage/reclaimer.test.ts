@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Entry } from '../../src/raft/types.ts';
-import { KIND, groupEnd, indexKey, keyCount } from '../../src/storage/keys.ts';
+import { keyExtent, KIND, kindKey } from '../../src/storage/keys.ts';
 import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 
 describe('Reclaimer', () => {
@@ -8,7 +8,7 @@ describe('Reclaimer', () => {
     const disk = new MemoryDisk();
     const engine = disk.engine();
     const store = await openMemoryStore({ disk: Object.assign(disk, { engine: () => engine }) });
-    const { log } = store.group(1);
+    const { log } = store;
     const batch = 3000;
     let index = 1;
     const stage = (): void => {
@@ -31,8 +31,8 @@ describe('Reclaimer', () => {
       next(null);
       next(null);
     });
-    const iterator = engine.iterate({ from: indexKey(KIND.entry, 1, 0), to: groupEnd(KIND.entry, 1), keysOnly: true });
-    const stored = (await iterator.next(rounds)).reduce((sum, [key]) => sum + keyCount(key), 0);
+    const iterator = engine.iterate({ from: kindKey(KIND.entry), to: kindKey(KIND.entry + 1), keysOnly: true });
+    const stored = (await iterator.next(rounds)).reduce((sum, [key]) => sum + keyExtent(key).count, 0);
     expect(stored).toBeLessThan(8 * batch);
     await store.close();
   });

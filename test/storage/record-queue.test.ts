@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { stateKey } from '../../src/storage/keys.ts';
 import { RecordQueue } from '../../src/storage/record-queue.ts';
 
-const PREFIX = stateKey(1, 1);
+const PREFIX = stateKey(1);
 const keyOf = (number: number): Buffer => Buffer.from(String(number).padStart(6, '0'));
 /** Every 50th value is too large for a slab. */
 const valueOf = (number: number): Buffer => Buffer.alloc(number % 50 === 0 ? 5000 : 300, String(number));

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Entry } from '../../src/raft/types.ts';
 import { crc32c, unmask } from '../../src/storage/crc32c.ts';
-import { indexKey, keyIndex, stateKey } from '../../src/storage/keys.ts';
+import { termKey, keyIndex, stateKey } from '../../src/storage/keys.ts';
 import {
   decodeEntry,
   decodeNumbers,
@@ -119,15 +119,15 @@ describe('keys', () => {
   it('order as their indexes do', async () => {
     await fc.assert(
       fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (a, b) => {
-        expect(compare(indexKey(0x10, 7, a), indexKey(0x10, 7, b))).toBe(Math.sign(a - b));
-        expect(keyIndex(indexKey(0x10, 7, a))).toBe(a);
+        expect(compare(termKey(a), termKey(b))).toBe(Math.sign(a - b));
+        expect(keyIndex(termKey(a))).toBe(a);
       }),
     );
   });
   it('of states order as the keys within', async () => {
     await fc.assert(
       fc.property(fc.uint8Array(), fc.uint8Array(), (a, b) => {
-        expect(compare(stateKey(1, 2, a), stateKey(1, 2, b))).toBe(compare(a, b));
+        expect(compare(stateKey(2, a), stateKey(2, b))).toBe(compare(a, b));
       }),
     );
   });
@@ -162,6 +162,6 @@ describe('CRC-32C', () => {
 
 it('a pointer whose value file is gone is damage, and no record of a newer version', () => {
   const key = Uint8Array.of(7);
-  const pointer = encodePointer(stateKey(1, 1, key), { number: 1, at: 0, length: 5000 });
+  const pointer = encodePointer(stateKey(1, key), { number: 1, at: 0, length: 5000 });
   expect(() => decodeState(key, pointer)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
 });

@@ -14,7 +14,7 @@ async function diskWithBatches(count: number): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   const store = await openMemoryStore({ disk });
   for (let i = 1; i <= count; i++) {
-    store.group(1).log.append(entries(i, i, 1));
+    store.log.append(entries(i, i, 1));
     await commit(store);
   }
   await store.close();
@@ -23,7 +23,7 @@ async function diskWithBatches(count: number): Promise<MemoryDisk> {
 
 function engines(disk: MemoryDisk, lastScanned: ChainLink): StoreEngines {
   const engine = disk.engine();
-  return { format: 2, log: engine, state: engine, spares: sparesOf(disk), lastScanned };
+  return { format: 2, log: null, state: engine, spares: sparesOf(disk), lastScanned };
 }
 
 function seen(number: number): ChainLink {
@@ -33,7 +33,7 @@ function seen(number: number): ChainLink {
 describe('a store that is opened', () => {
   test('accepts recovered data that reaches the end of the write-ahead files', async () => {
     const store = await openStore(engines(await diskWithBatches(3), seen(3)));
-    expect(store.group(1).log.lastIndex()).toBe(3);
+    expect(store.log.lastIndex()).toBe(3);
     await store.close();
   });
 
@@ -56,10 +56,10 @@ describe('a store that is opened', () => {
 describe('a snapshot whose reception was interrupted', () => {
   test('leaves nothing in another one that is received after the restart', async () => {
     let store = await openMemoryStore();
-    const first = await store.group(1).state.receiveSnapshot({ source: '2:1', index: 5, term: 1 });
+    const first = await store.state.receiveSnapshot({ source: '2:1', index: 5, term: 1 });
     await first.write(['a', 'b'].map((name) => ({ key: bytes(name), value: bytes('of the first') })));
     store = await store.crash({ keepUnsynced: Infinity });
-    const { log, state } = store.group(1);
+    const { log, state } = store;
     const second = await state.receiveSnapshot({ source: '3:1', index: 9, term: 2 });
     expect(second.after).toBeNull();
     await second.write([{ key: bytes('b'), value: bytes('of the second') }]);

@@ -59,7 +59,7 @@ test.each([
 test('a new log file begins even if the entries that it would repeat cannot be read', async () => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   const store = await openMemoryStore({ disk });
-  const { log } = store.group(1);
+  const { log } = store;
   const append = (index: number, length: number): Promise<unknown> => {
     log.append([{ ...entry(index, 1), data: new Uint8Array(length) }]);
     return commit(store);
@@ -76,14 +76,14 @@ test('a new log file begins even if the entries that it would repeat cannot be r
   await append(2, 10);
 
   expect(read).toHaveBeenCalled();
-  expect((await store.crash()).group(1).log.entries(1, 3, Infinity)).toHaveLength(2);
+  expect((await store.crash()).log.entries(1, 3, Infinity)).toHaveLength(2);
 });
 
 test('the records of a dropped snapshot are deleted after the shortage that has hidden them', async () => {
   const disk = new MemoryDisk();
   const engine = disk.engine();
   const store = await openMemoryStore({ disk: Object.assign(disk, { engine: () => engine }) });
-  const receiver = await store.group(1).state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
+  const receiver = await store.state.receiveSnapshot({ source: '2:1', index: 9, term: 2 });
   await receiver.write([{ key: bytes('key'), value: bytes('new') }]);
   const close = vi.fn<() => Promise<void>>().mockResolvedValue();
   const next = (): Promise<never> => Promise.reject(readErrorOf('a table', systemError('EMFILE')));

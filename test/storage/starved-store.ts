@@ -51,7 +51,7 @@ function commit(): Promise<void> {
 
 /** Appends an entry, and applies it with `count` records. */
 async function write(entryBytes: number, recordBytes: number, count = 1): Promise<void> {
-  const { log, state } = store.group(1);
+  const { log, state } = store;
   const index = log.lastIndex() + 1;
   log.append([{ index, term: 1, kind: 'command', data: new Uint8Array(entryBytes) }]);
   await commit();
@@ -67,7 +67,7 @@ async function writeUntilWait(left: number, ...sizes: Parameters<typeof write>):
   for (; lines.length === 0 && written < 50; written++) await write(...sizes);
   relieve();
   await restart();
-  return { lost: written - store.group(1).state.flushed.index };
+  return { lost: written - store.state.flushed.index };
 }
 
 function codeOf(error: unknown): string {
@@ -84,7 +84,7 @@ const SCENARIOS: Record<string, () => Promise<object>> = {
     // More log files than stay open.
     for (let count = 0; count < 150; count++) await write(MIB, 1);
     await restart();
-    const { log, state } = store.group(1);
+    const { log, state } = store;
     const lengths = [() => state.get(Buffer.from('1/0')), () => log.entries(1, 2, Infinity)[0]?.data].map((read) => {
       starve();
       return read()?.length;

@@ -21,9 +21,9 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
     beforeEach(async () => {
       harness = makeHarness();
       store = await harness.open();
-      state = store.group(1).state;
+      state = store.state;
       // The state is never ahead of the log.
-      store.group(1).log.append(entries(1, 1000, 1));
+      store.log.append(entries(1, 1000, 1));
       await commit(store);
     });
     afterEach(async () => {
@@ -33,7 +33,7 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
     const reopen = async (): Promise<void> => {
       await store.close();
       store = await harness.open();
-      state = store.group(1).state;
+      state = store.state;
     };
     const put = (key: string, value: string): void => state.put(bytes(key), bytes(value));
     const get = (key: string): string | undefined => text(state.get(bytes(key)));
@@ -58,7 +58,7 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
     const install = async (receiver: SnapshotReceiver): Promise<void> => {
       const { index, term } = receiver.id;
       receiver.stageInstall({ index, term, configuration });
-      store.group(1).log.reset(index, term);
+      store.log.reset(index, term);
     };
 
     it.each([
@@ -306,7 +306,7 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
       receiver.stageInstall({ index: 500, term: 1, configuration });
       await harness.kill(store);
       store = await harness.open();
-      state = store.group(1).state;
+      state = store.state;
       expect([get('old'), get('a')]).toEqual(['1', undefined]);
       expect(state.flushed.index).toBe(10);
     });
@@ -376,7 +376,7 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
       await commit(store);
       await harness.kill(store);
       store = await harness.open();
-      state = store.group(1).state;
+      state = store.state;
       await settled(store);
       await reopen();
       await settled(store);

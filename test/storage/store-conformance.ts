@@ -22,9 +22,7 @@ export function storeConformance(makeHarness: () => Harness): void {
     };
 
     it('is empty at first, and gives the same group each time', () => {
-      expect(store.groups()).toEqual([]);
-      expect(store.group(3)).toBe(store.group(3));
-      expect(store.group(3)).not.toBe(store.group(4));
+      expect([store.log.lastIndex(), store.state.flushed.index]).toEqual([0, 0]);
       expect(store.poisoned).toBeNull();
       expect(store.busy).toBe(false);
     });
@@ -86,13 +84,13 @@ export function storeConformance(makeHarness: () => Harness): void {
 
     it('drops staged data without a commit', async () => {
       store.node.set('kept', 1);
-      store.group(1).log.append(entries(1, 3, 1));
+      store.log.append(entries(1, 3, 1));
       await commit(store);
       store.node.set('kept', 2);
-      store.group(1).log.append(entries(4, 5, 1));
+      store.log.append(entries(4, 5, 1));
       await reopen();
       expect(store.node.get('kept')).toBe(1);
-      expect(store.group(1).log.lastIndex()).toBe(3);
+      expect(store.log.lastIndex()).toBe(3);
     });
 
     it('writes pending commits on close', async () => {
@@ -118,37 +116,29 @@ export function storeConformance(makeHarness: () => Harness): void {
       await commit(store);
     });
 
-    it('writes all groups together and finds them again', async () => {
+    it('writes log and state together and finds them again', async () => {
       const before = store.stats().batches;
-      for (const id of [0, 1, 300, 2 ** 32 - 1]) {
-        const group = store.group(id);
-        group.log.append([entry(1, 1, `of ${id}`)]);
-        group.log.setHardState({ term: 1, vote: `${id}`, commit: 1 });
-        group.state.put(bytes('key'), bytes(`state ${id}`));
-        applyTo(group, 1, 1);
-      }
+      store.log.append([entry(1, 1, 'entry')]);
+      store.log.setHardState({ term: 1, vote: '7', commit: 1 });
+      store.state.put(bytes('key'), bytes('state'));
+      applyTo(store, 1, 1);
       await commit(store);
       expect(store.stats().batches - before).toBe(harness.engines);
       await reopen();
-      expect(store.groups()).toEqual([0, 1, 300, 2 ** 32 - 1]);
-      for (const id of store.groups()) {
-        const group = store.group(id);
-        expect(text(group.log.entries(1, 2, 100)[0]?.data)).toBe(`of ${id}`);
-        expect(group.log.hardState).toEqual({ term: 1, vote: `${id}`, commit: 1 });
-        expect(text(group.state.get(bytes('key')))).toBe(`state ${id}`);
-      }
+      expect(text(store.log.entries(1, 2, 100)[0]?.data)).toBe('entry');
+      expect(store.log.hardState).toEqual({ term: 1, vote: '7', commit: 1 });
+      expect(text(store.state.get(bytes('key')))).toBe('state');
     });
 
     it('loses nothing that was committed when the process is killed', async () => {
-      const group = store.group(1);
       for (let i = 1; i <= 50; i++) {
-        group.log.append([entry(i, 1)]);
+        store.log.append([entry(i, 1)]);
         await commit(store);
       }
       await harness.kill(store);
       store = await harness.open();
-      expect(store.group(1).log.lastIndex()).toBe(50);
-      expect(store.group(1).log.entries(1, 51, 1e6)).toHaveLength(50);
+      expect(store.log.lastIndex()).toBe(50);
+      expect(store.log.entries(1, 51, 1e6)).toHaveLength(50);
     });
 
     it('counts its writes', async () => {

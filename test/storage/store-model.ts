@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { Entry } from '../../src/raft/types.ts';
-import type { GroupStore, Store } from '../../src/storage/types.ts';
+import type { ReplicaStore, Store } from '../../src/storage/types.ts';
 import { commit, text } from './harness.ts';
 
 interface Picture {
@@ -33,7 +33,7 @@ export type Step =
 
 export class Twin {
   readonly #store: Store;
-  readonly #group: GroupStore;
+  readonly #group: ReplicaStore;
   #now: Picture = {
     compactedIndex: 0,
     compactedTerm: 0,
@@ -52,7 +52,7 @@ export class Twin {
 
   constructor(store: Store, from?: Twin) {
     this.#store = store;
-    this.#group = store.group(1);
+    this.#group = store;
     this.#possible = [this.#now];
     if (from !== undefined) {
       this.#possible = from.#possible;

@@ -9,7 +9,7 @@ const full = Object.assign(new Error('ENOSPC: no space left on device'), { code:
 describe('a failed write', () => {
   it('poisons the store: this commit, the waiting and later ones get the same error, and nothing is written', async () => {
     const store = await openMemoryStore();
-    const { log } = store.group(1);
+    const { log } = store;
     log.append(entries(1, 3, 1));
     await commit(store);
     const errors: (Error | null)[] = [];
@@ -30,15 +30,15 @@ describe('a failed write', () => {
     expect(store.disk.unsyncedBatches).toBe(0);
     await store.close();
     const again = await openMemoryStore({ disk: store.disk });
-    expect(again.group(1).log.lastIndex()).toBe(3);
+    expect(again.log.lastIndex()).toBe(3);
   });
 
   it('of a background deletion poisons it too', async () => {
     const store = await openMemoryStore();
-    store.group(1).log.append(entries(1, 3000, 1));
-    applyTo(store.group(1), 3000, 1);
+    store.log.append(entries(1, 3000, 1));
+    applyTo(store, 3000, 1);
     await commit(store);
-    store.group(1).log.compact(3000);
+    store.log.compact(3000);
     store.disk.hold();
     const compacted = commit(store);
     store.disk.releaseOne();
@@ -132,12 +132,12 @@ describe('a power loss', () => {
 
   it('cannot take a flushed state that has an engine of its own, since the log may forget it', async () => {
     const store = await openMemoryStore({ disk: new MemoryDisk({ hasLogFiles: true }) });
-    store.group(1).log.append(entries(1, 3, 1));
+    store.log.append(entries(1, 3, 1));
     await commit(store);
-    applyTo(store.group(1), 3, 1);
+    applyTo(store, 3, 1);
     await commit(store, false);
-    await expect.poll(() => store.group(1).state.flushed.index).toBe(3);
-    expect((await store.crash()).group(1).state.flushed.index).toBe(3);
+    await expect.poll(() => store.state.flushed.index).toBe(3);
+    expect((await store.crash()).state.flushed.index).toBe(3);
   });
 
   it('cannot take data covered by an empty synced commit', async () => {
@@ -152,10 +152,10 @@ describe('damage found when reading', () => {
   it('an entry, a state record and a hole in the log are each refused', async () => {
     const make = async (): Promise<MemoryDisk> => {
       const store = await openMemoryStore();
-      const { log, state } = store.group(1);
+      const { log, state } = store;
       for (const one of [entry(1, 1, 'a'), entry(2, 1, 'b'), entry(3, 1, 'c')]) log.append([one]);
       state.put(bytes('key'), bytes('value'));
-      applyTo(store.group(1), 1, 1);
+      applyTo(store, 1, 1);
       await commit(store);
       await store.close();
       return store.disk;
@@ -164,57 +164,57 @@ describe('damage found when reading', () => {
     const damaged = { code: 'ERR_CORRUPT', message: expect.stringContaining('fails its checksum') as string };
 
     let disk = await make();
-    disk.damage(extentKey(1, 2, 1), flip);
+    disk.damage(extentKey({ index: 2, count: 1 }), flip);
     let store = await openMemoryStore({ disk });
-    expect(text(store.group(1).log.entries(1, 2, 10)[0]?.data)).toBe('a');
-    expect(() => store.group(1).log.entries(1, 3, 10)).toThrow(expect.objectContaining(damaged));
+    expect(text(store.log.entries(1, 2, 10)[0]?.data)).toBe('a');
+    expect(() => store.log.entries(1, 3, 10)).toThrow(expect.objectContaining(damaged));
 
     disk = await make();
-    disk.damage(extentKey(1, 3, 1), flip);
+    disk.damage(extentKey({ index: 3, count: 1 }), flip);
     await expect(openMemoryStore({ disk })).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
 
     disk = await make();
-    disk.damage(stateKey(1, 1, bytes('key')), flip);
+    disk.damage(stateKey(1, bytes('key')), flip);
     store = await openMemoryStore({ disk });
-    expect(() => store.group(1).state.get(bytes('key'))).toThrow(expect.objectContaining(damaged));
-    await expect(store.group(1).state.scan(() => undefined)).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    expect(() => store.state.get(bytes('key'))).toThrow(expect.objectContaining(damaged));
+    await expect(store.state.scan(() => undefined)).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
 
     disk = await make();
-    disk.remove(extentKey(1, 2, 1));
+    disk.remove(extentKey({ index: 2, count: 1 }));
     await expect(openMemoryStore({ disk })).rejects.toMatchObject({
       code: 'ERR_CORRUPT',
       message: expect.stringContaining('entry 2 is missing') as string,
     });
 
     disk = await make();
-    disk.remove(extentKey(1, 3, 1));
+    disk.remove(extentKey({ index: 3, count: 1 }));
     await expect(openMemoryStore({ disk })).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
   });
 
   it('an entry among others that were appended with it is refused alone, and with it an extent that is cut short', async () => {
     const make = async (): Promise<MemoryDisk> => {
       const store = await openMemoryStore();
-      store.group(1).log.append(entries(1, 5, 1));
+      store.log.append(entries(1, 5, 1));
       await commit(store);
       await store.close();
       return store.disk;
     };
-    const key = extentKey(1, 1, 5);
+    const key = extentKey({ index: 1, count: 5 });
     const length = 4 + 22 + 'entry 1'.length;
     let disk = await make();
     disk.damage(key, (value) => value.with(3 * length - 1, (value[3 * length - 1] as number) ^ 1));
-    const { log } = (await openMemoryStore({ disk })).group(1);
+    const { log } = await openMemoryStore({ disk });
     expect(log.entries(1, 3, 1e6).map(({ index }) => index)).toEqual([1, 2]);
     expect(log.entries(4, 6, 1e6).map(({ index }) => index)).toEqual([4, 5]);
-    expect(() => log.entries(3, 4, 1e6)).toThrow(/entry 3 of group 1 is damaged/);
-    expect(() => log.entries(1, 6, 1e6)).toThrow(/one of the entries 1 to 5 of group 1 is damaged/);
+    expect(() => log.entries(3, 4, 1e6)).toThrow(/entry 3 is damaged/);
+    expect(() => log.entries(1, 6, 1e6)).toThrow(/one of the entries 1 to 5 is damaged/);
 
     for (const cut of [1, length]) {
       disk = await make();
       disk.damage(key, (value) => value.subarray(0, value.length - cut));
       await expect(openMemoryStore({ disk })).rejects.toMatchObject({
         code: 'ERR_CORRUPT',
-        message: expect.stringContaining('entry 5 of group 1 is damaged') as string,
+        message: expect.stringContaining('entry 5 is damaged') as string,
       });
     }
     // Whole records are exchanged with each other.
@@ -222,7 +222,7 @@ describe('damage found when reading', () => {
     disk.damage(key, (value) =>
       Buffer.concat([value.subarray(length, 2 * length), value.subarray(0, length), value.subarray(2 * length)]),
     );
-    const swapped = (await openMemoryStore({ disk })).group(1).log;
+    const swapped = (await openMemoryStore({ disk })).log;
     expect(() => swapped.entries(2, 3, 1e6)).toThrow(/entry 2 .* is expected, but its place holds entry 1/);
   });
 
@@ -234,17 +234,17 @@ describe('damage found when reading', () => {
       [5, 3],
     ] as const) {
       const store = await openMemoryStore();
-      const { log } = store.group(1);
+      const { log } = store;
       log.append(entries(1, 4, 1));
       log.append(entries(5, 6, 1));
       await commit(store);
       await store.close();
       let value = new Uint8Array(0);
-      store.disk.damage(extentKey(1, 5, 2), (found) => (value = new Uint8Array(found)));
-      store.disk.remove(extentKey(1, 5, 2));
+      store.disk.damage(extentKey({ index: 5, count: 2 }), (found) => (value = new Uint8Array(found)));
+      store.disk.remove(extentKey({ index: 5, count: 2 }));
       const engine = store.disk.engine();
       const batch = engine.batch();
-      batch.put(extentKey(1, from, count), value);
+      batch.put(extentKey({ index: from, count }), value);
       await new Promise((resolve) => batch.write(true, resolve));
       await engine.close();
       await expect(openMemoryStore({ disk: store.disk })).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
@@ -270,13 +270,13 @@ describe('damage found when reading', () => {
 describe('state and log', () => {
   it('that do not fit each other are refused', async () => {
     for (const spoil of [
-      (store: MemoryStore): void => store.group(1).log.compact(5), // Entries 1 to 5 were never applied.
-      (store: MemoryStore): void => applyTo(store.group(1), 11, 1), // Beyond the log.
-      (store: MemoryStore): void => applyTo(store.group(1), 5, 7), // Another history.
-      (store: MemoryStore): void => store.group(1).log.setHardState({ term: 1, vote: null, commit: 11 }),
+      (store: MemoryStore): void => store.log.compact(5), // Entries 1 to 5 were never applied.
+      (store: MemoryStore): void => applyTo(store, 11, 1), // Beyond the log.
+      (store: MemoryStore): void => applyTo(store, 5, 7), // Another history.
+      (store: MemoryStore): void => store.log.setHardState({ term: 1, vote: null, commit: 11 }),
     ]) {
       const store = await openMemoryStore();
-      store.group(1).log.append(entries(1, 10, 1));
+      store.log.append(entries(1, 10, 1));
       spoil(store);
       await commit(store);
       await store.close();
@@ -293,9 +293,9 @@ describe('commits that wait together', () => {
       [false, true],
     ]) {
       store.disk.hold();
-      store.group(1).log.append(entries(1, 1, 1));
+      store.log.append(entries(1, 1, 1));
       const first = commit(store, false);
-      store.group(1).log.append(entries(1, 2, 1));
+      store.log.append(entries(1, 2, 1));
       const others = waiting.map((sync) => commit(store, sync));
       store.disk.release();
       await Promise.all([first, ...others]);

@@ -8,7 +8,7 @@ import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 
 const [directory, size] = process.argv.slice(2) as [string, string];
 const store = await openLevelStore({ directory });
-const { log } = store.group(1);
+const { log } = store;
 const data = new Uint8Array(size === 'large' ? 40_000 : 100).fill(7);
 
 function next(): void {

@@ -74,7 +74,6 @@ export async function restoring(
   const wallTime = (): number => clock.wallTime() + FORWARD_MS;
   const creating = openMemoryStore({ disk }).then(async (store) => {
     const founded = await createClusterFrom(store, origin, {
-      group: 1,
       name,
       address,
       above,

@@ -6,6 +6,7 @@
 import type { Registry } from 'prom-client';
 import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
+import { GROUP } from '../../raft/types.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
@@ -44,7 +45,6 @@ import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
 import { Upstream, type Forwarding } from './upstream.ts';
 
-const GROUP = 1;
 const LEAVE_TIMEOUT_MS = 1000;
 const READ_SECRET_EVERY_MS = 5000;
 
@@ -283,7 +283,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     const { logger, name, metadata, gossip: settings } = this.#options;
     const { credentials, env, store, transport, links } = this.#runtime;
     const { clusterId, members: first } = map;
-    const context = this.#runtime.context(clusterId, GROUP, () => this.#commitLater());
+    const context = this.#runtime.context(clusterId, () => this.#commitLater());
     const briefing: BriefingCache = new BriefingCache({
       ...context,
       members: () => this.#upstream.nodes,

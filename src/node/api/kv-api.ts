@@ -1,5 +1,5 @@
 /**
- * Puts, gets, deletes and lists of one group. Each call validates its arguments, proposes a command
+ * Puts, gets, deletes and lists. Each call validates its arguments, proposes a command
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';

@@ -25,6 +25,7 @@ import { featureLevelMessage } from '../../machine/feature-level.ts';
 import { fieldsOfRefusal } from '../../machine/refusal-texts.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
+import { GROUP } from '../../raft/types.ts';
 import { currentCaller, runAs } from '../platform/caller.ts';
 import { currentSpan } from '../platform/current-span.ts';
 import type { Environment } from '../platform/env.ts';
@@ -312,7 +313,7 @@ export class RequestHandler {
       }
       const data = encodeProposal({
         version: 1,
-        group: this.#replica.group,
+        group: GROUP,
         time: 0,
         principal: by.principal,
         authRevision: by.authRevision,

@@ -18,7 +18,7 @@ import type { Machine } from '../../machine/machine.ts';
 import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../raft/configuration.ts';
 import type { Configuration, Entry } from '../../raft/types.ts';
 import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format.ts';
-import type { AppliedPosition, GroupStore, StateRecord, Store } from '../../storage/types.ts';
+import type { AppliedPosition, StateRecord, Store } from '../../storage/types.ts';
 import { makeClusterMap, stageClusterMap, withFeatureLevel, type ClusterMap } from '../records/cluster-map.ts';
 import { commit, openIdentity } from '../identity/identity.ts';
 import { lineageAfter, stageFirstStart, tokenIssuersOf, type FirstStart } from '../records/lineage.ts';
@@ -41,7 +41,6 @@ export interface Origin {
 }
 
 export interface NewClusterOptions {
-  readonly group: number;
   readonly name: string;
   /** HOST:PORT of the peer port. */
   readonly address: string;
@@ -81,20 +80,19 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
  * ERR_DATA_VERSION or ERR_CORRUPT, or with the error of `origin`.
  */
 export async function createClusterFrom(store: Store, origin: Origin, options: NewClusterOptions): Promise<NewCluster> {
-  const { group, featureLevel = FEATURE_LEVEL } = options;
+  const { featureLevel = FEATURE_LEVEL } = options;
   const isResumed = options.madeBy === 'resumption';
   const { isImport = false, cluster } = origin;
   const { leadMs = 0, secretFingerprint } = cluster ?? {};
-  const target = store.group(group);
-  if (origin.position.index > 0) await copyState(store, target, origin);
-  const machine = await loadMachine(target);
+  if (origin.position.index > 0) await copyState(store, origin);
+  const machine = await loadMachine(store);
   let committedRevision = machine.revision;
   for (const entries of origin.entries) {
     for (const entry of entries) {
       machine.apply(entry);
       if (entry.index <= origin.committed) committedRevision = machine.revision;
     }
-    await flush(store, target, machine);
+    await flush(store, machine);
   }
   const { revision } = machine;
   const time = machine.time - leadMs;
@@ -110,20 +108,20 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   else {
     const steps = machine.enterClusterInSteps({ ...next, ...since, above });
     let step = steps.next();
-    for (; step.done !== true; step = steps.next()) await flush(store, target, machine);
+    for (; step.done !== true; step = steps.next()) await flush(store, machine);
     endedLeases = step.value;
   }
   const keepsHistory = isImport || isResumed;
   // Versions that can no longer be read would take part of the quota.
   do {
     if (!keepsHistory) machine.kv.compact(machine.revision);
-    await flush(store, target, machine);
+    await flush(store, machine);
   } while (!keepsHistory && machine.kv.supersededVersions > 0);
 
   const { appliedIndex: index, appliedTerm: term } = machine;
-  target.log.reset(index, term);
-  target.log.setHardState({ term, vote: null, commit: index });
-  target.log.setConfigurations([{ index, configuration }]);
+  store.log.reset(index, term);
+  store.log.setHardState({ term, vote: null, commit: index });
+  store.log.setConfigurations([{ index, configuration }]);
   await commitAll(store);
   const tokens = machine.access === null ? null : keepsTokens ? 'kept' : 'ended';
   return {
@@ -137,7 +135,8 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   };
 }
 
-async function copyState(store: Store, { log, state }: GroupStore, { position, records }: Origin): Promise<void> {
+async function copyState(store: Store, { position, records }: Origin): Promise<void> {
+  const { log, state } = store;
   const { index, term } = position;
   const receiver = await state.receiveFirst({ source: 'backup', ...position });
   for await (const chunk of records) await receiver.write(chunk);
@@ -217,7 +216,8 @@ function elapsedSince(time: number, wallTime: number): number {
 }
 
 /** Writes the applied state, so that memory stays bounded. */
-async function flush(store: Store, { state }: GroupStore, machine: Machine): Promise<void> {
+async function flush(store: Store, machine: Machine): Promise<void> {
+  const { state } = store;
   state.seal(machine.writeMeta());
   machine.takeEffects();
   while (state.stageFlush(FLUSH_BYTES) > 0) await commitAll(store);

@@ -5,14 +5,14 @@
 import { KvorumError } from '../../errors.ts';
 import type { Entry } from '../../raft/types.ts';
 import type { DirectoryReplacement } from '../../storage/directory/directory-replacement.ts';
-import type { GroupStore, StateRecord, StateSnapshot, Store } from '../../storage/types.ts';
+import type { ReplicaStore, StateRecord, StateSnapshot, Store } from '../../storage/types.ts';
 import { copyAddresses } from '../identity/addresses.ts';
 import { loadClusterMap } from '../records/cluster-map.ts';
 import { loadSecret, stageSecret } from '../records/join-records.ts';
 import type { Platform } from '../platform/platform.ts';
 import { loadStateClockOffset } from '../replica/state-clock-offset.ts';
 import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
-import { buildStore, GROUP, optionsOf } from './restore.ts';
+import { buildStore, optionsOf } from './restore.ts';
 import type { Survivor } from './survivor.ts';
 
 /** Bytes of records or entries that are copied at once. */
@@ -91,15 +91,14 @@ export async function recoverCluster(
 
 /** Calls `use` with the state on disk and the entries after it, committed or not. */
 export async function withOriginOf<T>(store: Store, use: (origin: Origin) => Promise<T>): Promise<T> {
-  const group = store.group(GROUP);
-  const snapshot = group.state.openSnapshot();
+  const snapshot = store.state.openSnapshot();
   try {
     const { position } = snapshot;
     return await use({
       position,
       records: recordsOf(snapshot),
-      entries: entriesAfter(group, position.index),
-      committed: group.log.hardState.commit,
+      entries: entriesAfter(store, position.index),
+      committed: store.log.hardState.commit,
     });
   } finally {
     snapshot.close();
@@ -115,7 +114,7 @@ async function* recordsOf(snapshot: StateSnapshot): AsyncGenerator<readonly Stat
   }
 }
 
-export function* entriesAfter({ log }: GroupStore, index: number): Generator<readonly Entry[], void, undefined> {
+export function* entriesAfter({ log }: ReplicaStore, index: number): Generator<readonly Entry[], void, undefined> {
   const end = log.lastIndex() + 1;
   for (let from = index + 1; from < end;) {
     const entries = log.entries(from, end, COPIED_BYTES);

@@ -8,9 +8,6 @@ import { processId, type Platform } from '../platform/platform.ts';
 import { originOfEtcdFile, originOfFile } from './backup-check.ts';
 import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
 
-/** The only Raft group today. */
-export const GROUP = 1;
-
 /** Address of a node that was given none. It announces the right one when it starts. */
 export const ANY_ADDRESS = '127.0.0.1:0';
 
@@ -77,9 +74,8 @@ export async function buildStore<T>(
   }
 }
 
-export function optionsOf(platform: Platform): Pick<NewClusterOptions, 'group' | 'wallTime' | 'startId' | 'createKey'> {
+export function optionsOf(platform: Platform): Pick<NewClusterOptions, 'wallTime' | 'startId' | 'createKey'> {
   return {
-    group: GROUP,
     wallTime: () => platform.env.wallTime(),
     startId: processId(platform),
     createKey: () => platform.createKey(),

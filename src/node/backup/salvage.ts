@@ -20,11 +20,10 @@ import { LEASE_CODEC, TABLES } from '../../machine/tables.ts';
 import { byteString } from '../../storage/bytes.ts';
 import { ALL_KEYS, type LostRange } from '../../storage/salvage/level-remains.ts';
 import { readStateRemains, type FoundRecord, type StateRemains } from '../../storage/salvage/state-remains.ts';
-import type { GroupStore, StateRecord, Store } from '../../storage/types.ts';
+import type { ReplicaStore, StateRecord, Store } from '../../storage/types.ts';
 import type { Origin } from './new-cluster.ts';
 import { entriesAfter } from './recover.ts';
 import { followEntries, type Doubts, type KeyFate } from './replay-doubts.ts';
-import { GROUP } from './restore.ts';
 
 /** Both ends are included. `to` null: the last one is not known. */
 export interface RevisionRange {
@@ -102,16 +101,15 @@ const NO_LOSSES: Losses = {
 
 /** Reads the files of `dataDir`, whose store is open with `skipsState`. Changes nothing. */
 export async function salvage(store: Store, dataDir: string): Promise<Salvage> {
-  const group = store.group(GROUP);
-  const { log } = group;
+  const { log } = store;
   const logBase = log.firstIndex() - 1;
-  if (logBase > 0) return salvageRemains(await readStateRemains(dataDir, GROUP, logBase), group);
-  const origin = { position: { index: 0, term: 0 }, records: chunksOf([]), entries: entriesAfter(group, 0) };
+  if (logBase > 0) return salvageRemains(await readStateRemains(dataDir, logBase), store);
+  const origin = { position: { index: 0, term: 0 }, records: chunksOf([]), entries: entriesAfter(store, 0) };
   return { origin: { ...origin, committed: log.hardState.commit }, losses: NO_LOSSES };
 }
 
-function salvageRemains(remains: StateRemains, group: GroupStore): Salvage {
-  const { log } = group;
+function salvageRemains(remains: StateRemains, store: ReplicaStore): Salvage {
+  const { log } = store;
   const { intact, damaged, sum } = sortOut(remains.records);
   const valueOf = (is: (key: Uint8Array) => boolean): Uint8Array | undefined =>
     intact.find(({ key }) => is(key))?.read();
@@ -174,7 +172,7 @@ function salvageRemains(remains: StateRemains, group: GroupStore): Salvage {
     areResultsLost: broken.includes(TABLES.once) || !isMetaCurrent,
   };
   const isReplayExact = isExact && !hasLostKey && dropped.length === droppedHistory.length;
-  if (!isReplayExact) followEntries(entriesAfter(group, index), doubts);
+  if (!isReplayExact) followEntries(entriesAfter(store, index), doubts);
 
   const kv = { ...meta.kv, revision, compactedRevision };
   const newMeta = encodeMeta({ ...meta, appliedIndex: index, appliedTerm: position.term, kv });
@@ -184,7 +182,7 @@ function salvageRemains(remains: StateRemains, group: GroupStore): Salvage {
     origin: {
       position,
       records: chunksOf(records.toSorted((a, b) => Buffer.compare(a.key, b.key))),
-      entries: entriesAfter(group, index),
+      entries: entriesAfter(store, index),
       // Another outcome of an entry shifts the later revisions, so their keys need new ones.
       committed: isReplayExact ? log.hardState.commit : index,
     },

@@ -5,12 +5,12 @@ import { parseMembers } from '../../machine/members.ts';
 import { decodeMeta, metaKey } from '../../machine/meta.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import { EMPTY_CONFIGURATION, isVoter } from '../../raft/configuration.ts';
-import type { GroupStore, Store } from '../../storage/types.ts';
+import type { ReplicaStore, Store } from '../../storage/types.ts';
 import { loadMemberId } from '../identity/identity.ts';
 import { loadMachine } from '../replica/load-machine.ts';
 import { loadMark, type Mark } from '../replica/repair/state-trust.ts';
 import { describeDamage } from '../replica/repair/verified-snapshot.ts';
-import { ANY_ADDRESS, GROUP } from './restore.ts';
+import { ANY_ADDRESS } from './restore.ts';
 
 export interface Survivor {
   readonly clusterId: string;
@@ -38,8 +38,7 @@ const SEARCHED = 100;
 /** Rejects with ERR_CONFIG if the directory is not that of a member, or with ERR_CORRUPT. */
 export async function inspectMember(store: Store, path: string): Promise<Survivor> {
   const id = loadMemberId(store);
-  const group = store.group(GROUP);
-  const { log } = group;
+  const { log } = store;
   const configuration = log.configurations.at(-1)?.configuration ?? EMPTY_CONFIGURATION;
   const { clusterId, members, removed } = parseMembers(configuration.context);
   // A member whose removal has begun is in the list of removed members, and still votes.
@@ -59,7 +58,7 @@ export async function inspectMember(store: Store, path: string): Promise<Survivo
     isRemoved: !members.includes(own),
     term: log.term(index) ?? 0,
     index,
-    time: lastTime(group),
+    time: lastTime(store),
     address: own.address === '' ? ANY_ADDRESS : own.address,
     otherVoters: known.filter((member) => member !== own && isVoter(configuration, member.id)),
     mark: loadMark(store.node),
@@ -69,7 +68,7 @@ export async function inspectMember(store: Store, path: string): Promise<Survivo
 /** Loads the state. Returns its first damage, or that of its mark; null without any. */
 export async function findDamage(store: Store, { mark }: Survivor): Promise<string | null> {
   try {
-    await loadMachine(store.group(GROUP));
+    await loadMachine(store);
     return mark?.kind === 'damaged' ? mark.reason : null;
   } catch (error) {
     if (KvorumError.is(error, 'ERR_CORRUPT')) return describeDamage(error);
@@ -77,7 +76,7 @@ export async function findDamage(store: Store, { mark }: Survivor): Promise<stri
   }
 }
 
-function lastTime({ log, state }: GroupStore): number {
+function lastTime({ log, state }: ReplicaStore): number {
   const first = log.firstIndex();
   for (let to = log.lastIndex() + 1; to > first; to -= SEARCHED) {
     let time = 0;

@@ -5,7 +5,7 @@
 import type { Registry } from 'prom-client';
 import type { SignedRecord } from '../../dht/index.ts';
 import { bootEpochOf, type MemberEffect, type MemberRole } from '../../gossip/index.ts';
-import type { NodeId } from '../../raft/types.ts';
+import { GROUP, type NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import type { NodeContext } from '../peers/node-context.ts';
@@ -49,7 +49,7 @@ export class DhtNode {
 
   constructor(options: DhtNodeOptions) {
     this.#options = options;
-    const { env, identity, clusterId, name, group, gossip, links, transport, logger } = options;
+    const { env, identity, clusterId, name, gossip, links, transport, logger } = options;
     this.#startedMs = env.now();
     this.driver = new DhtDriver({
       env,
@@ -71,7 +71,6 @@ export class DhtNode {
       env,
       driver,
       logger,
-      group,
       provides: options.hasReplica,
       peers: () => driver.stats().contacts,
       isWell,
@@ -145,8 +144,7 @@ export class DhtNode {
 
   /** Returns the addresses of nodes with a replica, as they publish them. Rejects as a query. */
   async findMembers(): Promise<readonly string[]> {
-    const { group } = this.#options;
-    const { result } = await this.driver.providers(`group/${group}`, { timeoutMs: FIND_TIMEOUT_MS });
+    const { result } = await this.driver.providers(`group/${GROUP}`, { timeoutMs: FIND_TIMEOUT_MS });
     return result.records.flatMap(({ value }) => {
       const envelope = decodeNamedValue(value);
       return envelope === null ? [] : (decodeNodeRecord(envelope.body)?.addresses ?? []);

@@ -4,6 +4,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { NodeCard } from '../../api/dht.ts';
+import { GROUP } from '../../raft/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
 import { encodeNodeRecord } from './node-record.ts';
@@ -21,7 +22,6 @@ export interface SelfPublisherOptions {
   readonly card: () => NodeCard;
   /** Whether the node has a replica of the group. */
   readonly provides: () => boolean;
-  readonly group: number;
 }
 
 /** Changes within this time are published together. */
@@ -97,7 +97,7 @@ export class SelfPublisher {
   }
 
   get #groupName(): string {
-    return `group/${this.#options.group}`;
+    return `group/${GROUP}`;
   }
 
   #text(): string {

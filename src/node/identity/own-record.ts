@@ -4,12 +4,9 @@ import type { MemberRecord } from '../../machine/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Identity } from './identity.ts';
 
-/** The only Raft group today. */
-const GROUP = 1;
-
 /** Returns the node's record in the last configuration that lists it, or undefined. */
 export function ownRecord(store: Store, { id }: Identity): (MemberRecord & { readonly isVoter: boolean }) | undefined {
-  for (const { configuration } of store.group(GROUP).log.configurations.toReversed()) {
+  for (const { configuration } of store.log.configurations.toReversed()) {
     const record = parseMembers(configuration.context).members.find((member) => member.id === id);
     if (record !== undefined) return { ...record, isVoter: configuration.voters.includes(id) };
   }

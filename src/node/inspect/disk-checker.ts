@@ -4,7 +4,7 @@
  * the state marks the member.
  */
 import { KvorumError } from '../../errors.ts';
-import type { CheckedPart, GroupStore, Store } from '../../storage/types.ts';
+import type { CheckedPart, Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import type { DiskCheck, DiskCheckReport } from '../../api/disk-check.ts';
@@ -38,8 +38,7 @@ export interface DiskCheckerOptions {
   readonly name: string;
   readonly logger: Logger;
   readonly env: Pick<Environment, 'now' | 'after'>;
-  readonly store: Pick<Store, 'checkFiles'>;
-  readonly group: GroupStore;
+  readonly store: Pick<Store, 'checkFiles' | 'log' | 'state'>;
   readonly replica: Pick<Replica, 'trust' | 'machine' | 'loading' | 'replacements'>;
 }
 
@@ -88,11 +87,11 @@ export class DiskChecker implements MemberPart {
 
   /** Begins a background check if it is due. Called periodically. */
   tick(): void {
-    const { env, group, replica } = this.#options;
+    const { env, replica, store } = this.#options;
     const sinceMs = env.now() - this.#lastEndMs;
     if (sinceMs < MIN_INTERVAL_MS || this.#running !== null || this.#isClosed) return;
     if (replica.loading || replica.trust.level === 'withdrawn') return;
-    const mib = (replica.machine.kv.bytes + group.log.bytes * LOG_WEIGHT) / 2 ** 20;
+    const mib = (replica.machine.kv.bytes + store.log.bytes * LOG_WEIGHT) / 2 ** 20;
     if (sinceMs >= Math.min(MAX_INTERVAL_MS, mib * INTERVAL_MS_PER_MIB)) void this.#checkInBackground();
   }
 
@@ -163,13 +162,13 @@ export class DiskChecker implements MemberPart {
 
   /** Checks the files, and then the records: only their sum shows that one is missing. */
   async *#parts(hasStateDamage: () => boolean): AsyncGenerator<CheckedPart, void, undefined> {
-    const { group, replica, store } = this.#options;
+    const { replica, store } = this.#options;
     yield* store.checkFiles?.() ?? [];
     if (hasStateDamage() || replica.loading) return;
     const part = { bytes: 0, records: 0, totalBytes: 0 };
     let snapshot;
     try {
-      snapshot = verified(group.state.openSnapshot());
+      snapshot = verified(store.state.openSnapshot());
       for await (const _ of readSteps(snapshot)) yield { ...part, damage: null };
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;

@@ -3,6 +3,7 @@
  * Pure.
  */
 import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
+import { GROUP } from '../../raft/types.ts';
 import type { Hello, AdmissionResult } from '../../transport/types.ts';
 import { fieldsOf, isAgent } from '../peers/hello-fields.ts';
 import { replaced } from './bootstrap-decision.ts';
@@ -130,22 +131,15 @@ function checkAge(remembered: PeerRecord | undefined, hello: Hello): AdmissionRe
   if (isOtherCopy(remembered, hello)) return otherCopy(hello.name);
   const missing = missingEntry(remembered, hello);
   if (missing === null) return { ok: true };
-  const { group, last, index } = missing;
-  return oldCopy(hello.name, `entry ${last} of group ${group}`, `entry ${index}, which it had acknowledged`);
+  const { last, index } = missing;
+  return oldCopy(hello.name, `entry ${last}`, `entry ${index}, which it had acknowledged`);
 }
 
-/**
- * `Hello.extra.lastIndex` has, for each group, the last index in the peer's log. Without it, only
- * the boot epoch shows the age of a data directory.
- */
-function missingEntry({ indexes }: PeerRecord, hello: Hello): { group: string; last: number; index: number } | null {
-  const { lastIndex } = fieldsOf(hello);
-  if (lastIndex === undefined) return null;
-  for (const [group, index] of Object.entries(indexes)) {
-    const last = lastIndex[group] ?? 0;
-    if (last < index) return { group, last, index };
-  }
-  return null;
+/** Without a last index in the Hello, only the boot epoch shows the age of a data directory. */
+function missingEntry({ indexes }: PeerRecord, hello: Hello): { last: number; index: number } | null {
+  const { lastIndex: last } = fieldsOf(hello);
+  const index = indexes[GROUP] ?? 0;
+  return last !== undefined && last < index ? { last, index } : null;
 }
 
 /**

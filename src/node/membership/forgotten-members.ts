@@ -16,7 +16,7 @@ import type { Replica } from '../replica/replica.ts';
 import { wasRemoved } from './change-plan.ts';
 import { fieldsOf, isProvenMember, lastIndexOf } from '../peers/hello-fields.ts';
 
-export interface ForgottenMembersOptions extends Pick<NodeContext, 'env' | 'group' | 'transport'> {
+export interface ForgottenMembersOptions extends Pick<NodeContext, 'env' | 'transport'> {
   readonly replica: Replica;
   /** Members of the configuration in force. */
   readonly inForce: () => MemberMap;
@@ -60,10 +60,10 @@ export class ForgottenMembers {
   }
 
   #dismiss(peer: Peer): void {
-    const { group, inForce, replica, transport } = this.#options;
+    const { inForce, replica, transport } = this.#options;
     // This node may be one of several old disks that have elected a leader. These must not stop a
     // working member. A removed node that was frozen knows no leader at its next handshake.
-    const isAhead = lastIndexOf(peer.hello, group) > replica.core.status().commit;
+    const isAhead = lastIndexOf(peer.hello) > replica.core.status().commit;
     if (isAhead || fieldsOf(peer.hello).hasLeader === true) transport.hangUp(peer.id);
     else if (inForce().wantedVoters !== undefined) transport.drop(peer.id, 'ERR_MEMBER_REPLACED', wasGivenUp(peer));
     else transport.drop(peer.id, 'ERR_MEMBER_REMOVED', wasRemoved(peer).message);

@@ -134,9 +134,9 @@ export class MemberChangeHandler {
 
   /** Another member forwards a change of the members. Throws for a malformed frame. */
   callFrame(from: NodeId, bytes: Uint8Array): void {
-    const { group, bootEpoch, request, timeoutMs, operation } = decodeMemberCall(bytes);
+    const { bootEpoch, request, timeoutMs, operation } = decodeMemberCall(bytes);
     const answer = (error: KvorumError | null, result: MemberChanged | null): void => {
-      const parts = encodeMemberResult({ group, bootEpoch, request, error, result });
+      const parts = encodeMemberResult({ bootEpoch, request, error, result });
       this.#options.send(from, 'client', parts);
     };
     this.#serve(operation, timeoutMs).then(
@@ -385,7 +385,7 @@ export class MemberChangeHandler {
     timeoutMs: number,
     signal?: AbortSignal,
   ): Promise<MemberChanged> {
-    const { bootEpoch, env, replica, send } = this.#options;
+    const { bootEpoch, env, send } = this.#options;
     return new Promise((resolve, reject) => {
       const request = this.#nextRequest++;
       // The leader reports in time that the change failed. Only a leader that is gone does not
@@ -406,7 +406,7 @@ export class MemberChangeHandler {
       };
       signal?.addEventListener('abort', aborted, { once: true });
       this.#forwarded.set(request, { to: leader, answer: finish });
-      const frame = encodeMemberCall({ group: replica.group, bootEpoch, request, timeoutMs, operation });
+      const frame = encodeMemberCall({ bootEpoch, request, timeoutMs, operation });
       if (!send(leader, 'client', frame)) {
         finish(new KvorumError('ERR_NO_LEADER', 'the leader cannot be reached'), null);
       }

@@ -5,7 +5,7 @@
  */
 import { isCount } from '../../base/count.ts';
 import type { KvorumError } from '../../errors.ts';
-import type { NodeId } from '../../raft/types.ts';
+import { GROUP, type NodeId } from '../../raft/types.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
 import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import type { Newcomer } from './change-plan.ts';
@@ -29,7 +29,6 @@ export interface MemberChanged extends MemberAnswer {
 }
 
 export interface MemberCallFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   /** Milliseconds for which the requesting node still waits. */
@@ -38,7 +37,6 @@ export interface MemberCallFrame {
 }
 
 export interface MemberResultFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   readonly error: KvorumError | null;
@@ -47,9 +45,9 @@ export interface MemberResultFrame {
 
 const MAX_TEXT = 300;
 
-export function encodeMemberCall({ group, bootEpoch, request, timeoutMs, operation }: MemberCallFrame): Uint8Array[] {
+export function encodeMemberCall({ bootEpoch, request, timeoutMs, operation }: MemberCallFrame): Uint8Array[] {
   const wait = Math.max(0, Math.ceil(timeoutMs));
-  return packFrame(FRAME.memberCall, [group, bootEpoch, request, wait, ...fieldsOf(operation)]);
+  return packFrame(FRAME.memberCall, [GROUP, bootEpoch, request, wait, ...fieldsOf(operation)]);
 }
 
 function fieldsOf(operation: MemberOperation): unknown[] {
@@ -70,10 +68,10 @@ function fieldsOf(operation: MemberOperation): unknown[] {
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodeMemberCall(bytes: Uint8Array): MemberCallFrame {
   const [group, bootEpoch, request, timeoutMs, ...fields] = unpackBody(bytes, 'member call');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request) || !isCount(timeoutMs)) {
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request) || !isCount(timeoutMs)) {
     throw malformedFrame('member call');
   }
-  return { group, bootEpoch, request, timeoutMs, operation: operationOf(fields) };
+  return { bootEpoch, request, timeoutMs, operation: operationOf(fields) };
 }
 
 function operationOf([type, ...fields]: readonly unknown[]): MemberOperation {
@@ -103,9 +101,9 @@ function operationOf([type, ...fields]: readonly unknown[]): MemberOperation {
   }
 }
 
-export function encodeMemberResult({ group, bootEpoch, request, error, result }: MemberResultFrame): Uint8Array[] {
+export function encodeMemberResult({ bootEpoch, request, error, result }: MemberResultFrame): Uint8Array[] {
   return packFrame(FRAME.memberResult, [
-    group,
+    GROUP,
     bootEpoch,
     request,
     error === null ? null : [error.code, error.message, error.outcome, error.details],
@@ -116,13 +114,13 @@ export function encodeMemberResult({ group, bootEpoch, request, error, result }:
 /** Throws ERR_INVALID_ARGUMENT. */
 export function decodeMemberResult(bytes: Uint8Array): MemberResultFrame {
   const [group, bootEpoch, request, error, result] = unpackBody(bytes, 'member result');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('member result');
-  if (Array.isArray(error)) return { group, bootEpoch, request, error: decodeError(error), result: null };
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('member result');
+  if (Array.isArray(error)) return { bootEpoch, request, error: decodeError(error), result: null };
   if (!Array.isArray(result)) throw malformedFrame('member result');
   const [id, name, role, changed, featureLevel] = result as unknown[];
   if (typeof id !== 'string' || typeof name !== 'string' || (role !== 'voter' && role !== 'learner')) {
     throw malformedFrame('member result');
   }
   const level = isCount(featureLevel) ? { featureLevel } : {};
-  return { group, bootEpoch, request, error: null, result: { id, name, role, changed: changed === true, ...level } };
+  return { bootEpoch, request, error: null, result: { id, name, role, changed: changed === true, ...level } };
 }

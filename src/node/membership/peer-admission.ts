@@ -2,7 +2,7 @@
  * Builds the Hello of this node, and decides whether a peer is admitted. Before the cluster is
  * formed these are first members; afterwards members, nodes that want to join, agents and clients.
  */
-import type { GroupStore } from '../../storage/types.ts';
+import { GROUP } from '../../raft/types.ts';
 import type { Hello, PeerCredential, AdmissionResult } from '../../transport/types.ts';
 import { fieldsOf, isAgent, isClient, type HelloFields } from '../peers/hello-fields.ts';
 import { isStartOfCopy, checkClient, checkHello, otherCopy } from './admission-rules.ts';
@@ -16,9 +16,7 @@ import type { ProcessConflicts } from '../peers/process-conflicts.ts';
 import { startsOf } from '../identity/starts.ts';
 
 export interface PeerAdmissionOptions {
-  readonly runtime: Pick<PeerRuntime, 'hello' | 'identity' | 'platform'>;
-  /** Group number → store. */
-  readonly groups: ReadonlyMap<number, GroupStore>;
+  readonly runtime: Pick<PeerRuntime, 'hello' | 'identity' | 'platform' | 'store'>;
   readonly bootstrap: Bootstrap;
   readonly standing: () => Pick<HelloFields, 'firstStart' | 'hasLeader' | 'tolerates'>;
   /** Set on a node that is to join a running cluster. */
@@ -57,14 +55,13 @@ export class PeerAdmission {
   }
 
   hello(): Hello {
-    const { runtime, bootstrap, groups } = this.#options;
+    const { runtime, bootstrap } = this.#options;
     const joining = this.#options.joining();
     const clusterId = bootstrap.map?.clusterId ?? null;
-    const lastIndex = Object.fromEntries([...groups].map(([group, { log }]) => [group, log.lastIndex()]));
     return runtime.hello(clusterId, {
       bootstrap: bootstrap.facts(),
       ...this.#options.standing(),
-      lastIndex,
+      lastIndex: { [GROUP]: runtime.store.log.lastIndex() },
       starts: runtime.identity.starts,
       ...(clusterId === null && joining !== null ? { join: joining.role, role: joining.role } : {}),
     });

@@ -1,5 +1,6 @@
 /** The fields of `Hello.extra` by which a peer says what it is, and how its cluster does. */
 import { isCount } from '../../base/count.ts';
+import { GROUP } from '../../raft/types.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
 import type { Hello, JoinRole, PeerCredential } from '../../transport/types.ts';
 import { parseClusterMap, type ClusterMap } from '../records/cluster-map.ts';
@@ -19,8 +20,8 @@ export interface HelloFields {
   readonly resumes: boolean;
   /** Ids of the clusters beside which the cluster of the member has worked. */
   readonly tolerates: readonly string[];
-  /** Group → last index in the log. */
-  readonly lastIndex: Readonly<Record<string, number>> | undefined;
+  /** Last index in the log. It is sent as `{ [GROUP]: index }`. */
+  readonly lastIndex: number | undefined;
 }
 
 type ParsedFields = HelloFields & { readonly map: ClusterMap | undefined };
@@ -36,7 +37,7 @@ export function fieldsOf(hello: Hello): ParsedFields {
 function parse({ clusterId, extra }: Hello): ParsedFields {
   const { bootstrap, firstStart, hasLeader, isServing, join, lastIndex, process, resumes, role, tolerates } = extra;
   const map = parseClusterMap((bootstrap as { readonly map?: unknown } | null | undefined)?.map);
-  const indexes = typeof lastIndex === 'object' && lastIndex !== null ? Object.entries(lastIndex) : undefined;
+  const index: unknown = (lastIndex as Readonly<Record<number, unknown>> | null | undefined)?.[GROUP];
   return {
     // Join tokens are checked against `role`, so a Hello with two different roles requests nothing.
     join: isJoinRole(join) && join === role ? join : null,
@@ -46,7 +47,7 @@ function parse({ clusterId, extra }: Hello): ParsedFields {
     isServing: isServing === true,
     resumes: resumes === true,
     tolerates: Array.isArray(tolerates) ? tolerates.slice(-MAX_TOLERATED).filter(isU64) : [],
-    lastIndex: indexes && Object.fromEntries(indexes.filter(([, index]) => typeof index === 'number')),
+    lastIndex: typeof index === 'number' ? index : undefined,
     map: map?.clusterId === clusterId ? map : undefined,
   };
 }
@@ -80,7 +81,7 @@ export function mayHaveLeader(hello: Hello): boolean {
   return fieldsOf(hello).hasLeader !== false;
 }
 
-/** Returns the last index in the peer's log of a group, or 0. */
-export function lastIndexOf(hello: Hello, group: number): number {
-  return fieldsOf(hello).lastIndex?.[group] ?? 0;
+/** Returns the last index in the peer's log, or 0. */
+export function lastIndexOf(hello: Hello): number {
+  return fieldsOf(hello).lastIndex ?? 0;
 }

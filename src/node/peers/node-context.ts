@@ -11,8 +11,6 @@ export interface NodeContext {
   readonly identity: Identity;
   readonly name: string;
   readonly clusterId: string;
-  /** Number of the Raft group. */
-  readonly group: number;
   readonly logger: Logger;
   readonly store: Store;
   readonly transport: Transport;

@@ -1,12 +1,12 @@
 /**
  * History of every other member, which recognizes an old copy of a member's disk when it returns:
- * the last boot epoch, the last start (starts.ts), and for each group the highest log index that
- * the member had acknowledged and that was committed.
+ * the last boot epoch, the last start (starts.ts), and the highest log index that the member had
+ * acknowledged and that was committed.
  *
  * It is stored in the node's records with other writes, unsynced, at most about once a second:
  * losing the newest part only weakens the check. A start is written at once.
  */
-import type { GroupId, NodeId } from '../../raft/types.ts';
+import { GROUP, type NodeId } from '../../raft/types.ts';
 import type { NodeRecords } from '../../storage/types.ts';
 import { isStart, type Start } from '../identity/starts.ts';
 
@@ -16,7 +16,7 @@ export interface PeerRecord {
   readonly start?: Start | undefined;
   /** Ids of starts on copies of its data directory, which ran beside the member. */
   readonly copies?: readonly string[];
-  /** By group: the highest min(acknowledged, committed) so far. */
+  /** Under the key `GROUP`: the highest min(acknowledged, committed) so far. */
   readonly indexes: Readonly<Record<string, number>>;
 }
 
@@ -29,7 +29,7 @@ interface Entry {
   bootEpoch: number;
   start: Start | undefined;
   copies: readonly string[];
-  readonly indexes: Map<GroupId, number>;
+  index: number;
 }
 
 export class PeerHistory {
@@ -50,9 +50,8 @@ export class PeerHistory {
       const entry = newEntry(bootEpoch);
       if (isStart(start)) entry.start = start;
       if (Array.isArray(copies)) entry.copies = copies.filter((id) => typeof id === 'string');
-      for (const [group, index] of Object.entries(indexes) as [string, unknown][]) {
-        if (typeof index === 'number') entry.indexes.set(Number(group), index);
-      }
+      const index: unknown = Reflect.get(indexes, GROUP);
+      if (typeof index === 'number') entry.index = index;
       this.#peers.set(id, entry);
     }
   }
@@ -107,10 +106,10 @@ export class PeerHistory {
    * The member's log matches up to `index`, and that entry is committed: min(match, commit). While
    * the member keeps its disk, this index never falls.
    */
-  noteIndex(id: NodeId, group: GroupId, index: number): void {
-    const { indexes } = this.#entry(id);
-    if (index <= (indexes.get(group) ?? 0)) return;
-    indexes.set(group, index);
+  noteIndex(id: NodeId, index: number): void {
+    const entry = this.#entry(id);
+    if (index <= entry.index) return;
+    entry.index = index;
     this.#changed = true;
   }
 
@@ -136,24 +135,19 @@ export class PeerHistory {
   }
 
   #entry(id: NodeId): Entry {
-    let entry = this.#peers.get(id);
-    if (entry === undefined) {
-      entry = newEntry(0);
-      this.#peers.set(id, entry);
-    }
-    return entry;
+    return this.#peers.getOrInsertComputed(id, () => newEntry(0));
   }
 }
 
 function newEntry(bootEpoch: number): Entry {
-  return { bootEpoch, start: undefined, copies: [], indexes: new Map() };
+  return { bootEpoch, start: undefined, copies: [], index: 0 };
 }
 
-function recordOf({ bootEpoch, start, copies, indexes }: Entry): PeerRecord {
+function recordOf({ bootEpoch, start, copies, index }: Entry): PeerRecord {
   return {
     bootEpoch,
     ...(start === undefined ? {} : { start }),
     ...(copies.length === 0 ? {} : { copies }),
-    indexes: Object.fromEntries(indexes),
+    indexes: index === 0 ? {} : { [GROUP]: index },
   };
 }

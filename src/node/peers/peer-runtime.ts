@@ -218,7 +218,7 @@ export class PeerRuntime {
     };
   }
 
-  context(clusterId: string, group: number, staged: () => void): NodeContext {
+  context(clusterId: string, staged: () => void): NodeContext {
     const { env, identity, store, transport, links } = this;
     const { name, logger } = this.options;
     return {
@@ -226,7 +226,6 @@ export class PeerRuntime {
       identity,
       name,
       clusterId,
-      group,
       logger,
       store,
       transport,

@@ -44,26 +44,24 @@ export class AckedIndexRecorder implements MemberPart {
 
   tick(nowMs: number): void {
     const { replica, history, send, staged } = this.#options;
-    const { group } = replica;
     if (replica.softState.role === 'leader') {
       const { progress, commit, persistedIndex } = replica.core.status();
-      for (const { id, match, removed } of progress)
-        if (!removed) history.noteIndex(id, group, Math.min(match, commit));
+      for (const { id, match, removed } of progress) if (!removed) history.noteIndex(id, Math.min(match, commit));
       // Without this notice, no member could recognize an old copy of the leader's own disk.
       const stored = Math.min(persistedIndex, commit);
       for (const { id } of progress) {
         if (stored <= (this.#sentIndexes.get(id) ?? 0)) continue;
-        if (send(id, 'client', encodeStored({ group, index: stored }))) this.#sentIndexes.set(id, stored);
+        if (send(id, 'client', encodeStored({ index: stored }))) this.#sentIndexes.set(id, stored);
       }
     }
     if (history.stage(nowMs)) staged();
   }
 
   /** A leader has announced the last index on its own disk. */
-  stored(from: NodeId, { group, index }: StoredFrame): void {
+  stored(from: NodeId, { index }: StoredFrame): void {
     const { replica, history } = this.#options;
-    if (group !== replica.group || !replica.machine.members.some(({ id }) => id === from)) return;
+    if (!replica.machine.members.some(({ id }) => id === from)) return;
     // Only committed entries count, because they are never truncated.
-    history.noteIndex(from, group, Math.min(index, replica.core.status().commit));
+    history.noteIndex(from, Math.min(index, replica.core.status().commit));
   }
 }

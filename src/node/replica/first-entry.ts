@@ -1,5 +1,5 @@
 /**
- * The first log entries of a group, which its first members write by themselves, without an
+ * The first log entries of a cluster, which its first members write by themselves, without an
  * election (docs/adr/README.md#d13).
  *
  * Entry 1 is the member map that all first members agreed on, as a configuration. Its bytes are the
@@ -14,9 +14,9 @@
 import { encodeCommand } from '../../machine/command.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { encodeConfiguration } from '../../raft/configuration.ts';
-import type { Configuration, Entry, GroupId, NodeId } from '../../raft/types.ts';
+import { GROUP, type Configuration, type Entry, type NodeId } from '../../raft/types.ts';
 import type { MemberRecord } from '../../machine/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 
 export interface FirstMembers {
   readonly clusterId: string;
@@ -28,9 +28,9 @@ export interface FirstMembers {
 
 /**
  * Stages the first entries and the state that goes with them, for the next synced commit. For a
- * group with an empty log only.
+ * store with an empty log only.
  */
-export function stageFirstEntries(group: GroupId, store: GroupStore, first: FirstMembers): void {
+export function stageFirstEntries(store: ReplicaStore, first: FirstMembers): void {
   const { log } = store;
   const voters: NodeId[] = first.members.map((member) => member.id);
   const configuration: Configuration = {
@@ -46,7 +46,7 @@ export function stageFirstEntries(group: GroupId, store: GroupStore, first: Firs
   };
   const entry: Entry = { index: 1, term: 1, kind: 'config', data: encodeConfiguration(configuration) };
   const before: Configuration = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-  log.append([entry, ...upgradeEntries(group, first.featureLevel ?? FIRST_FEATURE_LEVEL)]);
+  log.append([entry, ...upgradeEntries(first.featureLevel ?? FIRST_FEATURE_LEVEL)]);
   log.setHardState({ term: 1, vote: null, commit: 1 });
   log.setConfigurations([
     { index: 0, configuration: before },
@@ -57,12 +57,12 @@ export function stageFirstEntries(group: GroupId, store: GroupStore, first: Firs
 /**
  * Entry 2 for the first level above `FIRST_FEATURE_LEVEL`, entry 3 for the next one, and so on.
  */
-function upgradeEntries(group: GroupId, featureLevel: number): Entry[] {
+function upgradeEntries(featureLevel: number): Entry[] {
   const entries: Entry[] = [];
   for (let level = FIRST_FEATURE_LEVEL + 1; level <= Math.min(featureLevel, FEATURE_LEVEL); level++) {
     const data = encodeCommand({
       version: 1,
-      group,
+      group: GROUP,
       time: 0,
       principal: null,
       authRevision: 0,

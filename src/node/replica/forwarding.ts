@@ -9,10 +9,10 @@ import { isCount } from '../../base/count.ts';
 import { KvorumError } from '../../errors.ts';
 import { decodeResult, encodeResult } from '../../machine/result.ts';
 import type { CommandResult } from '../../machine/types.ts';
+import { GROUP } from '../../raft/types.ts';
 import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
 export interface ProposeFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   /** Time that the asking node still waits, in milliseconds. */
@@ -33,7 +33,6 @@ export interface Answer {
 }
 
 export interface ResultFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   /**
@@ -51,18 +50,18 @@ export interface ResultFrame {
 const ANSWER_FRAME_BYTES = 1024 * 1024;
 
 export function encodePropose(propose: ProposeFrame): Uint8Array[] {
-  const { group, bootEpoch, request, timeoutMs, commands, traces = [] } = propose;
-  const body = [group, bootEpoch, request, Math.max(0, Math.ceil(timeoutMs)), commands];
+  const { bootEpoch, request, timeoutMs, commands, traces = [] } = propose;
+  const body = [GROUP, bootEpoch, request, Math.max(0, Math.ceil(timeoutMs)), commands];
   return packFrame(FRAME.propose, traces.length === 0 ? body : [...body, traces]);
 }
 
 export function decodePropose(bytes: Uint8Array): ProposeFrame {
   const [group, bootEpoch, request, timeoutMs, commands, traces] = unpackBody(bytes, 'propose');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request) || !isCount(timeoutMs) || !Array.isArray(commands)) {
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request) || !isCount(timeoutMs) || !Array.isArray(commands)) {
     throw malformedFrame('propose');
   }
   for (const command of commands) if (!(command instanceof Uint8Array)) throw malformedFrame('propose');
-  const frame = { group, bootEpoch, request, timeoutMs, commands: commands as Uint8Array[] };
+  const frame = { bootEpoch, request, timeoutMs, commands: commands as Uint8Array[] };
   if (traces === undefined) return frame;
   if (!Array.isArray(traces) || !traces.every(isTrace)) throw malformedFrame('propose');
   return { ...frame, traces };
@@ -73,13 +72,13 @@ function isTrace(value: unknown): value is readonly [number, string] {
 }
 
 /** Encodes answers as one frame, or as several of a bounded size. */
-export function encodeAnswers({ group, bootEpoch, request, first, answers }: ResultFrame): EncodedAnswers[] {
+export function encodeAnswers({ bootEpoch, request, first, answers }: ResultFrame): EncodedAnswers[] {
   const frames: EncodedAnswers[] = [];
   let from = 0;
   let bytes = 0;
   const encoded = answers.map(encodeAnswer);
   const close = (to: number): void => {
-    const body = [group, bootEpoch, request, first + from, encoded.slice(from, to)];
+    const body = [GROUP, bootEpoch, request, first + from, encoded.slice(from, to)];
     frames.push({ first: first + from, count: to - from, parts: packFrame(FRAME.proposeResult, body) });
     from = to;
     bytes = 0;
@@ -111,10 +110,10 @@ function encodeAnswer(answer: Answer): Uint8Array | unknown[] | null {
 
 export function decodeAnswers(bytes: Uint8Array): ResultFrame {
   const [group, bootEpoch, request, first, answers] = unpackBody(bytes, 'result');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request) || !isCount(first) || !Array.isArray(answers)) {
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request) || !isCount(first) || !Array.isArray(answers)) {
     throw malformedFrame('result');
   }
-  return { group, bootEpoch, request, first, answers: (answers as unknown[]).map(decodeAnswer) };
+  return { bootEpoch, request, first, answers: (answers as unknown[]).map(decodeAnswer) };
 }
 
 function decodeAnswer(answer: unknown): Answer {
@@ -138,7 +137,6 @@ function resultOf(bytes: Uint8Array): CommandResult {
 
 /** Tells a follower where its commands are in the log, so that it can answer from its own apply. */
 export interface PlacesFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   readonly term: number;
@@ -148,15 +146,15 @@ export interface PlacesFrame {
 /** The position of a command in its request, and the index of its entry. */
 export type Place = readonly [position: number, index: number];
 
-export function encodePlaces({ group, bootEpoch, request, term, places }: PlacesFrame): Uint8Array[] {
-  return packFrame(FRAME.places, [group, bootEpoch, request, term, places]);
+export function encodePlaces({ bootEpoch, request, term, places }: PlacesFrame): Uint8Array[] {
+  return packFrame(FRAME.places, [GROUP, bootEpoch, request, term, places]);
 }
 
 export function decodePlaces(bytes: Uint8Array): PlacesFrame {
   const [group, bootEpoch, request, term, places] = unpackBody(bytes, 'places');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request) || !isCount(term)) throw malformedFrame('places');
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request) || !isCount(term)) throw malformedFrame('places');
   if (!Array.isArray(places) || !places.every(isPlace)) throw malformedFrame('places');
-  return { group, bootEpoch, request, term, places };
+  return { bootEpoch, request, term, places };
 }
 
 function isPlace(value: unknown): value is Place {
@@ -164,7 +162,6 @@ function isPlace(value: unknown): value is Place {
 }
 
 export interface TransferFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   /** Member to lead. Null: the most up-to-date one. */
@@ -172,18 +169,17 @@ export interface TransferFrame {
 }
 
 export function encodeTransfer(transfer: TransferFrame): Uint8Array[] {
-  return packFrame(FRAME.transfer, [transfer.group, transfer.bootEpoch, transfer.request, transfer.to]);
+  return packFrame(FRAME.transfer, [GROUP, transfer.bootEpoch, transfer.request, transfer.to]);
 }
 
 export function decodeTransfer(bytes: Uint8Array): TransferFrame {
   const [group, bootEpoch, request, to] = unpackBody(bytes, 'transfer');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('transfer');
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('transfer');
   if (to !== null && typeof to !== 'string') throw malformedFrame('transfer');
-  return { group, bootEpoch, request, to };
+  return { bootEpoch, request, to };
 }
 
 export interface TransferResultFrame {
-  readonly group: number;
   readonly bootEpoch: number;
   readonly request: number;
   readonly error: KvorumError | null;
@@ -192,7 +188,7 @@ export interface TransferResultFrame {
 export function encodeTransferResult(result: TransferResultFrame): Uint8Array[] {
   const { error } = result;
   return packFrame(FRAME.transferResult, [
-    result.group,
+    GROUP,
     result.bootEpoch,
     result.request,
     error === null ? null : [error.code, error.message, error.outcome, error.details],
@@ -201,8 +197,8 @@ export function encodeTransferResult(result: TransferResultFrame): Uint8Array[] 
 
 export function decodeTransferResult(bytes: Uint8Array): TransferResultFrame {
   const [group, bootEpoch, request, error] = unpackBody(bytes, 'transfer result');
-  if (!isCount(group) || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('transfer result');
-  return { group, bootEpoch, request, error: Array.isArray(error) ? decodeError(error) : null };
+  if (group !== GROUP || !isCount(bootEpoch) || !isCount(request)) throw malformedFrame('transfer result');
+  return { bootEpoch, request, error: Array.isArray(error) ? decodeError(error) : null };
 }
 
 /**
@@ -210,16 +206,15 @@ export function decodeTransferResult(bytes: Uint8Array): TransferResultFrame {
  * acknowledgement.
  */
 export interface StoredFrame {
-  readonly group: number;
   readonly index: number;
 }
 
 export function encodeStored(stored: StoredFrame): Uint8Array[] {
-  return packFrame(FRAME.stored, [stored.group, stored.index]);
+  return packFrame(FRAME.stored, [GROUP, stored.index]);
 }
 
 export function decodeStored(bytes: Uint8Array): StoredFrame {
   const [group, index] = unpackBody(bytes, 'stored');
-  if (!isCount(group) || !isCount(index)) throw malformedFrame('stored');
-  return { group, index };
+  if (group !== GROUP || !isCount(index)) throw malformedFrame('stored');
+  return { index };
 }

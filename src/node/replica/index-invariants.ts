@@ -12,15 +12,15 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { Ready } from '../../raft/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 
 export class IndexInvariants {
-  readonly #store: GroupStore;
+  readonly #store: ReplicaStore;
   /** Highest index that the log on disk has ever reached. A truncation does not lower it. */
   #syncedIndex: number;
   #commitIndex: number;
 
-  constructor(store: GroupStore, appliedIndex: number) {
+  constructor(store: ReplicaStore, appliedIndex: number) {
     this.#store = store;
     this.#syncedIndex = store.log.lastIndex();
     // The stored commit index may be older than the state, since it is never written alone.

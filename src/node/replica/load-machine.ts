@@ -1,11 +1,11 @@
-/** Builds the state machine of a group from its records on disk, and verifies their sum. */
+/** Builds the state machine from its records on disk, and verifies their sum. */
 import { KvorumError } from '../../errors.ts';
 import { isHistoryKey } from '../../kv/record.ts';
 import type { RecordView } from '../../kv/types.ts';
 import { Machine } from '../../machine/machine.ts';
 import { checkSum } from '../../machine/state-sum.ts';
 import { RecordDamage } from '../../storage/record.ts';
-import type { GroupStore, StateStore } from '../../storage/types.ts';
+import type { ReplicaStore, StateStore } from '../../storage/types.ts';
 import { cacheBytesFor, capacityOf, heapTooSmall, isWorthLoading, limitFor } from './heap-plan.ts';
 
 /** Records that are read between two looks at the heap. */
@@ -40,7 +40,7 @@ interface Excess {
  * Rejects with ERR_CORRUPT if a record is damaged, missing or superfluous, and with ERR_CONFIG if
  * the heap is too small.
  */
-export async function loadMachine({ state }: GroupStore, options: LoadOptions = {}): Promise<Machine> {
+export async function loadMachine({ state }: ReplicaStore, options: LoadOptions = {}): Promise<Machine> {
   const { name = 'this process', heapBytes = Infinity } = options;
   let machine = await readRecords(state, options, capacityOf(heapBytes));
   while (!(machine instanceof Machine)) {
@@ -86,7 +86,7 @@ async function readRecords(state: StateStore, options: LoadOptions, maxBytes: nu
 }
 
 /** Returns a machine without records, which stands in for a state that cannot be loaded. */
-export function emptyMachine({ state }: GroupStore): Machine {
+export function emptyMachine({ state }: ReplicaStore): Machine {
   const machine = new Machine(state);
   machine.restored();
   return machine;

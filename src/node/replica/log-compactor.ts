@@ -1,5 +1,5 @@
 /**
- * LogCompactor keeps the log of a group near its size limit. It deletes the oldest entries whose
+ * LogCompactor keeps the log near its size limit. It deletes the oldest entries whose
  * effects are on disk, unless a follower needs them after a snapshot.
  *
  * It also limits the number of configurations in the log. Raft holds all of them in memory, each
@@ -7,7 +7,7 @@
  * many deploys would gather thousands before its log is full.
  */
 import type { RaftCore } from '../../raft/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 import type { Snapshots } from './snapshots.ts';
 
 /** Cost of an entry besides its data, in memory and on disk, if it was appended alone. */
@@ -18,12 +18,12 @@ const KEPT_CONFIGURATIONS = 16;
 const MAX_CONFIGURATIONS = 64;
 
 export class LogCompactor {
-  readonly #store: GroupStore;
+  readonly #store: ReplicaStore;
   readonly #core: RaftCore;
   readonly #snapshots: Snapshots;
   readonly #keepBytes: number;
 
-  constructor(store: GroupStore, core: RaftCore, snapshots: Snapshots, keepBytes: number) {
+  constructor(store: ReplicaStore, core: RaftCore, snapshots: Snapshots, keepBytes: number) {
     this.#store = store;
     this.#core = core;
     this.#snapshots = snapshots;

@@ -1,12 +1,11 @@
 /**
- * Drives all replicas of a node: one turn in each event-loop iteration, one store batch a turn for
- * all groups, and ticks for time. The simulator runs this loop and the replicas unchanged.
+ * Loop drives the replica of a node: one turn in each event-loop iteration, one store batch a turn,
+ * and ticks for time. The simulator runs this loop and the replica unchanged.
  */
 import { KvorumError, messageOf } from '../../errors.ts';
-import type { GroupId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Replica } from './replica.ts';
+import type { Replica, TurnWork } from './replica.ts';
 import { Ticker } from './ticker.ts';
 
 export interface LoopOptions {
@@ -24,10 +23,11 @@ export interface LoopOptions {
 
 export class Loop {
   readonly #options: LoopOptions;
-  readonly #replicas = new Map<GroupId, Replica>();
   /** Actions after each store write that has not been called back yet, oldest first. */
   readonly #writes: (() => void)[][] = [];
   readonly #ticker: Ticker;
+  /** Set before the start. A node can fail before it has a replica. */
+  #replica: Replica | null = null;
   #scheduled = false;
   #isStarted = false;
   #stopped = false;
@@ -38,21 +38,17 @@ export class Loop {
       env: options.env,
       tickMs: options.tickMs,
       woke: options.woke,
-      ticksUntilDue: () => this.#ticksUntilDue(),
+      ticksUntilDue: () => this.#replica!.ticksUntilDue(),
       count: (ticks) => this.#run(() => this.#count(ticks)),
       tick: () => this.#run(() => this.#tick()),
     });
   }
 
-  add(replica: Replica): void {
-    this.#replicas.set(replica.group, replica);
+  attach(replica: Replica): void {
+    this.#replica = replica;
   }
 
-  replica(group: GroupId): Replica | undefined {
-    return this.#replicas.get(group);
-  }
-
-  /** Before this, replicas take inputs, but no turn: they write nothing and send nothing. */
+  /** Before this, the replica takes inputs, but no turn: it writes nothing and sends nothing. */
   start(): void {
     if (this.#stopped) return;
     this.#isStarted = true;
@@ -65,26 +61,21 @@ export class Loop {
     this.#ticker.every(intervalMs, task);
   }
 
-  /** Delivers the ticks that the loop has slept through. Call it before each input of a core. */
+  /** Delivers the ticks that the loop has slept through. Call it before each input of the core. */
   catchUp(): void {
     this.#ticker.catchUp();
   }
 
-  #ticksUntilDue(): number {
-    let ticks = Infinity;
-    for (const replica of this.#replicas.values()) ticks = Math.min(ticks, replica.ticksUntilDue());
-    return ticks;
-  }
-
   #count(ticks: number): void {
-    for (const { core } of this.#replicas.values()) for (let tick = 0; tick < ticks; tick++) core.tick();
+    const { core } = this.#replica!;
+    for (let tick = 0; tick < ticks; tick++) core.tick();
   }
 
   #tick(): void {
     // A write of the state has no commit that would report its failure.
     const { poisoned } = this.#options.store;
     if (poisoned !== null) return this.fail(poisoned);
-    for (const replica of this.#replicas.values()) replica.tick();
+    this.#replica!.tick();
     this.wake();
   }
 
@@ -100,23 +91,14 @@ export class Loop {
 
   #turn(): void {
     this.#ticker.catchUp();
-    this.#takeTurns();
+    this.#persist(this.#replica!.turn());
     // This comes last: dropping a received snapshot commits too, and would write the entries of the
     // turn without a sync.
-    for (const replica of this.#replicas.values()) replica.afterTurn();
+    this.#replica!.afterTurn();
     this.#ticker.replan();
   }
 
-  #takeTurns(): void {
-    let staged = false;
-    let sync = false;
-    const persisted: (() => void)[] = [];
-    for (const replica of this.#replicas.values()) {
-      const work = replica.turn();
-      staged ||= work.staged;
-      sync ||= work.sync;
-      for (const action of work.persisted) persisted.push(action);
-    }
+  #persist({ staged, sync, persisted }: TurnWork): void {
     if (!staged) {
       if (persisted.length === 0) return;
       const previous = this.#writes.at(-1);
@@ -142,7 +124,7 @@ export class Loop {
 
   #afterWrite(actions: readonly (() => void)[]): void {
     for (const action of actions) action();
-    for (const replica of this.#replicas.values()) if (replica.needsTurn) this.wake();
+    if (this.#replica!.needsTurn) this.wake();
   }
 
   #run(action: () => void): void {
@@ -169,6 +151,6 @@ export class Loop {
     if (this.#stopped) return;
     this.#stopped = true;
     this.#ticker.stop();
-    for (const replica of this.#replicas.values()) replica.close(error);
+    this.#replica?.close(error);
   }
 }

@@ -7,7 +7,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
 import { checkedCommand, stampTime } from '../../machine/command.ts';
 import type { CommandResult, Effect, Operation } from '../../machine/types.ts';
-import type { GroupId, NodeId, RaftCore, SoftState } from '../../raft/types.ts';
+import { GROUP, type NodeId, type RaftCore, type SoftState } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
 import { parseTraceparent, startRemoteChild } from '../../base/remote-parent.ts';
 import { endWithError, traceparentOf, type Span, type Tracer } from '../../base/tracing.ts';
@@ -45,7 +45,6 @@ const MIN_PAIR_ROUND_TRIP_MS = 1;
 
 export interface ProposalPipelineOptions {
   readonly env: Environment;
-  readonly group: GroupId;
   readonly id: NodeId;
   readonly bootEpoch: number;
   readonly core: RaftCore;
@@ -158,8 +157,8 @@ export class ProposalPipeline {
       if (!requests.has(origin.frame)) requests.set(origin.frame, { from: origin.from, places: [] });
       requests.get(origin.frame)!.places.push([origin.position, firstIndex + at]);
     }
-    for (const [{ group, bootEpoch, request }, { from, places }] of requests ?? []) {
-      send(from, 'client', encodePlaces({ group, bootEpoch, request, term, places }));
+    for (const [{ bootEpoch, request }, { from, places }] of requests ?? []) {
+      send(from, 'client', encodePlaces({ bootEpoch, request, term, places }));
     }
     return requests !== undefined;
   }
@@ -200,7 +199,7 @@ export class ProposalPipeline {
   }
 
   #forward(leader: NodeId, now: number): void {
-    const { bootEpoch, group, id, proposals, send, tracer } = this.#options;
+    const { bootEpoch, id, proposals, send, tracer } = this.#options;
     const paused = this.#pausedForwardTo;
     if (leader === id || (paused !== null && paused.leader === leader && paused.until > now)) return;
     const admits = proposals
@@ -214,7 +213,7 @@ export class ProposalPipeline {
       const request = proposals.forward(leader, taken);
       const commands = taken.map((proposal) => proposal.data);
       const traces = tracer === null ? [] : tracesOf(taken, leader);
-      const frame = { group, bootEpoch, request, timeoutMs: latest - now, commands, traces };
+      const frame = { bootEpoch, request, timeoutMs: latest - now, commands, traces };
       if (!send(leader, 'client', encodePropose(frame))) {
         proposals.notForwarded(request);
         return;
@@ -273,7 +272,7 @@ export class ProposalPipeline {
     commands.forEach((data, position) => {
       if (!leads) return answer(position, RETRY);
       // A command that cannot be applied would stop every replica, so it must never enter the log.
-      const command = checkedCommand(data, this.#options.group);
+      const command = checkedCommand(data, GROUP);
       if (command instanceof KvorumError) return answer(position, { error: command, result: null, retry: false });
       const span = this.#spanOf(traces.get(position));
       const done: Proposal['done'] = (error, result) => {

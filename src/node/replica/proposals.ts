@@ -1,5 +1,5 @@
 /**
- * Proposals of one group on this node, from the call to its answer: queued until a leader is known,
+ * Proposals on this node, from the call to its answer: queued until a leader is known,
  * appended or forwarded, and answered when the entry is applied. Every queue is bounded. Every
  * proposal ends exactly once, with its result or with an error that has the true `outcome`.
  */

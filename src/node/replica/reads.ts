@@ -1,5 +1,5 @@
 /**
- * Linearizable reads of one group on this node (Raft thesis §6.4). The reads of one turn share a
+ * Linearizable reads on this node (Raft thesis §6.4). The reads of one turn share a
  * read-index token. An answer confirms the reads that had arrived before its token was asked for,
  * and no others: a later read could get a stale answer.
  *

@@ -3,8 +3,8 @@ import type { Budget } from '../../base/budget.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { createRaft } from '../../raft/raft.ts';
-import type { GroupId, NodeId, RaftOptions, SoftState } from '../../raft/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { NodeId, RaftOptions, SoftState } from '../../raft/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 import type { Tracer } from '../../base/tracing.ts';
 import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -22,13 +22,12 @@ export interface ReplicaOptions {
   readonly env: Environment;
   /** Clock of the cluster, in milliseconds since the epoch. */
   readonly wallTime: () => number;
-  readonly group: GroupId;
   readonly id: NodeId;
   readonly clusterId: string;
   readonly bootEpoch: number;
-  readonly store: GroupStore;
+  readonly store: ReplicaStore;
   readonly trust: StateTrust;
-  readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
+  readonly raft: Omit<RaftOptions, 'id' | 'bootEpoch' | 'random'>;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
   /** Name of this member, for messages. */

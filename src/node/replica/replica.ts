@@ -1,5 +1,5 @@
 /**
- * Replica of one Raft group on this node: connects the pure core and the state machine to disk,
+ * The replica of this node: connects the pure core and the state machine to disk,
  * network and callers. It is synchronous and driven by `loop.ts`, so the simulator runs the same
  * code.
  *
@@ -13,7 +13,6 @@ import type { CommandResult, Effect } from '../../machine/types.ts';
 import type {
   ConfigurationChange,
   Entry,
-  GroupId,
   InitialState,
   NodeId,
   ProposeConfigResult,
@@ -22,7 +21,7 @@ import type {
   SnapshotMeta,
   SoftState,
 } from '../../raft/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { PlacesFrame, ProposeFrame, ResultFrame } from './forwarding.ts';
 import { IndexInvariants } from './index-invariants.ts';
@@ -69,7 +68,6 @@ const SNAPSHOT_KEPT_MS = 60_000;
 const PROBE_TIMEOUT_MS = 5000;
 
 export class Replica {
-  readonly group: GroupId;
   /** Clock for the time stamps of entries. */
   readonly clock: StateClock;
   /** Error for the calls that need the state, while `StallMonitor` finds that it cannot follow. */
@@ -85,7 +83,7 @@ export class Replica {
   readonly damage: DamageReporter;
   readonly #options: ReplicaOptions;
   readonly #env: Environment;
-  readonly #store: GroupStore;
+  readonly #store: ReplicaStore;
   readonly #core: RaftCore;
   readonly #sender: MessageSender;
   readonly #cluster: Uint8Array;
@@ -116,7 +114,8 @@ export class Replica {
   #closed = false;
 
   /**
-   * Opens the group from its store. The log must have its first entries (see `stageFirstEntries`).
+   * Opens the replica from its store. The log must have its first entries (see
+   * `stageFirstEntries`).
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
     const damage = new DamageReporter(options);
@@ -128,7 +127,6 @@ export class Replica {
     this.trust = options.trust;
     this.damage = damage;
     damage.current = () => (this.loading ? null : this.#machine);
-    this.group = options.group;
     this.#env = options.env;
     this.#store = options.store;
     this.#machine = machine;
@@ -144,7 +142,6 @@ export class Replica {
     this.#core = options.createCore(
       {
         ...options.raft,
-        group: options.group,
         id: options.id,
         bootEpoch: options.bootEpoch,
         random: () => options.env.random(),
@@ -175,7 +172,6 @@ export class Replica {
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({
       env: options.env,
-      group: options.group,
       id: options.id,
       bootEpoch: options.bootEpoch,
       core: this.#core,
@@ -194,7 +190,6 @@ export class Replica {
     this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS }, options);
     this.#snapshots = new Snapshots(
       {
-        group: options.group,
         self: options.id,
         bootEpoch: options.bootEpoch,
         state,
@@ -216,7 +211,6 @@ export class Replica {
       { stalledAfterMs: SNAPSHOT_STALLED_MS, keepMs: SNAPSHOT_KEPT_MS },
     );
     this.#installer = new SnapshotInstaller({
-      group: options.group,
       id: options.id,
       core: this.#core,
       store: options.store,
@@ -449,7 +443,7 @@ export class Replica {
   /** Takes a frame of the `raft` channel. Throws ERR_INVALID_ARGUMENT if it is malformed. */
   raftFrame(from: NodeId, frame: Uint8Array): void {
     const message = decodeMessage(frame, from, this.#options.id, this.#cluster);
-    if (this.#closed || message.group !== this.group) return;
+    if (this.#closed) return;
     if (message.type === 'HeartbeatResponse') this.#options.heartbeatAnswered?.(from, message.round);
     this.#guard(() => {
       this.#core.clock(this.#env.now());
@@ -476,7 +470,7 @@ export class Replica {
 
   /** Takes the log indexes of forwarded proposals. */
   placesFrame(from: NodeId, frame: PlacesFrame): void {
-    if (frame.group === this.group && frame.bootEpoch === this.#options.bootEpoch) this.#proposals.placed(from, frame);
+    if (frame.bootEpoch === this.#options.bootEpoch) this.#proposals.placed(from, frame);
   }
 
   /** The link to a peer closed: frames in flight are lost. */

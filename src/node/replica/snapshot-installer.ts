@@ -7,17 +7,16 @@
  */
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
-import type { GroupId, NodeId, RaftCore, Ready } from '../../raft/types.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import type { NodeId, RaftCore, Ready } from '../../raft/types.ts';
+import type { ReplicaStore } from '../../storage/types.ts';
 import type { StateTrust } from './repair/state-trust.ts';
 import { describeDamage, readSteps, verified } from './repair/verified-snapshot.ts';
 import type { ReceivedSnapshot } from './snapshots.ts';
 
 export interface SnapshotInstallerOptions {
-  readonly group: GroupId;
   readonly id: NodeId;
   readonly core: RaftCore;
-  readonly store: GroupStore;
+  readonly store: ReplicaStore;
   readonly trust: StateTrust;
   /** Index up to which the state machine in use has applied entries. */
   readonly appliedIndex: () => number;
@@ -67,9 +66,9 @@ export class SnapshotInstaller {
     this.#received = snapshot;
     if (snapshot.isRepair) return void this.#repair(snapshot);
     this.#phase = 'deciding';
-    const { core, group, id: to, input } = this.#options;
+    const { core, id: to, input } = this.#options;
     const { from, term, meta } = snapshot;
-    input(() => core.step({ type: 'InstallSnapshot', group, from, to, term, snapshot: meta }));
+    input(() => core.step({ type: 'InstallSnapshot', from, to, term, snapshot: meta }));
   }
 
   async #repair({ meta, receiver, term }: ReceivedSnapshot): Promise<void> {

@@ -23,7 +23,7 @@
 import { isCount } from '../../base/count.ts';
 import { KvorumError } from '../../errors.ts';
 import { pack } from '../../base/msgpack.ts';
-import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
+import { GROUP, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
 import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';
 import { malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
@@ -45,7 +45,6 @@ const REPAIR_SILENT_MS = 2000;
 const MAX_TRANSFERS = 2;
 
 export interface SnapshotHost {
-  readonly group: GroupId;
   readonly self: NodeId;
   readonly bootEpoch: number;
   readonly state: StateStore;
@@ -293,17 +292,10 @@ export class Snapshots {
   }
 
   #encode(kind: number, bootEpoch: number, body: readonly unknown[]): readonly Uint8Array[] {
-    return [Uint8Array.of(kind), pack([this.#host.group, bootEpoch, ...body])];
+    return [Uint8Array.of(kind), pack([GROUP, bootEpoch, ...body])];
   }
 
-  /** Group of a frame on the snapshot channel. Throws ERR_INVALID_ARGUMENT. */
-  static group(bytes: Uint8Array): GroupId {
-    const [group] = unpackBody(bytes, 'snapshot');
-    if (!isCount(group)) throw malformedFrame('snapshot');
-    return group;
-  }
-
-  /** Takes a frame of this group. Throws ERR_INVALID_ARGUMENT if it is malformed. */
+  /** Takes a frame. Throws ERR_INVALID_ARGUMENT if it is malformed. */
   frame(from: NodeId, bytes: Uint8Array): void {
     if (this.#closed) return;
     const [, bootEpoch, transfer, ...fields] = unpackBody(bytes, 'snapshot');

@@ -1,5 +1,5 @@
 /**
- * StateFlusher decides when the applied state of a group is written to disk.
+ * StateFlusher decides when the applied state is written to disk.
  *
  * Applied writes first gather in memory, in the "overlay". They are safe there, because a restart
  * applies them again from the log. Waiting saves disk writes: a key that is put 100 times before a

@@ -78,7 +78,7 @@ export class Transfer implements MemberPart {
   }
 
   #ask(leader: NodeId, to: NodeId | null, timeoutMs: number): Promise<void> {
-    const { env, replica, bootEpoch } = this.#options;
+    const { env, bootEpoch } = this.#options;
     return new Promise((resolve, reject) => {
       const request = this.#nextRequest++;
       const cancel = env.after(timeoutMs, () => finish(timedOut()));
@@ -89,7 +89,7 @@ export class Transfer implements MemberPart {
         else reject(error);
       };
       this.#asked.set(request, { to: leader, answer: finish });
-      const frame = encodeTransfer({ group: replica.group, bootEpoch, request, to });
+      const frame = encodeTransfer({ bootEpoch, request, to });
       if (!this.#options.send(leader, 'client', frame)) {
         finish(new KvorumError('ERR_NO_LEADER', 'the leader cannot be reached'));
       }
@@ -115,7 +115,7 @@ export class Transfer implements MemberPart {
   /** Another node asks this one to transfer its leadership. Throws for a malformed frame. */
   requestFrame(from: NodeId, bytes: Uint8Array): void {
     const { replica } = this.#options;
-    const { group, bootEpoch, request, to } = decodeTransfer(bytes);
+    const { bootEpoch, request, to } = decodeTransfer(bytes);
     let error: KvorumError | null = null;
     try {
       if (replica.softState.role !== 'leader') throw new KvorumError('ERR_NO_LEADER', 'the node asked does not lead');
@@ -124,7 +124,7 @@ export class Transfer implements MemberPart {
       if (!KvorumError.is(caught)) throw caught;
       error = caught;
     }
-    this.#options.send(from, 'client', encodeTransferResult({ group, bootEpoch, request, error }));
+    this.#options.send(from, 'client', encodeTransferResult({ bootEpoch, request, error }));
   }
 
   /** The leader answers a request of this node. Throws for a malformed frame. */

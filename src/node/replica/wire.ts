@@ -11,7 +11,7 @@
  * counters and indexes are integers below 2^53, so a double carries them exactly.
  */
 import { KvorumError } from '../../errors.ts';
-import type { Entry, Message, NodeId } from '../../raft/types.ts';
+import { GROUP, type Entry, type Message, type NodeId } from '../../raft/types.ts';
 import { decodeRun, encodeRun, lengthInRun } from '../../storage/record.ts';
 
 const VERSION = 1;
@@ -112,7 +112,7 @@ export class MessageEncoder {
     head[1] = TYPES[message.type];
     head[2] = flags;
     head[3] = 0;
-    head.writeUInt32BE(message.group, 4);
+    head.writeUInt32BE(GROUP, 4);
     head.set(this.#cluster, 8);
     head.writeDoubleBE(message.term, 16);
     for (let i = 0; i < fields.length; i++) head.writeDoubleBE(fields[i] as number, HEAD_BYTES + i * 8);
@@ -133,8 +133,8 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
   if (bytes.length < HEAD_BYTES) throw malformed('too short');
   if (bytes[0] !== VERSION) throw malformed(`version ${bytes[0]}`);
   if (bytes.compare(cluster, 0, 8, 8, 16) !== 0) throw malformed('of another cluster');
+  if (bytes.readUInt32BE(4) !== GROUP) throw malformed('of another group');
   const flags = bytes[2] as number;
-  const group = bytes.readUInt32BE(4);
   const integer = (position: number): number => {
     if (bytes.length < position + 8) throw malformed('too short');
     const value = bytes.readDoubleBE(position);
@@ -147,7 +147,6 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
     case TYPES.VoteRequest:
       return {
         type: 'VoteRequest',
-        group,
         from,
         to,
         term,
@@ -159,7 +158,6 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
     case TYPES.VoteResponse:
       return {
         type: 'VoteResponse',
-        group,
         from,
         to,
         term,
@@ -170,7 +168,6 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
       const prevIndex = field(0);
       return {
         type: 'Append',
-        group,
         from,
         to,
         term,
@@ -185,7 +182,6 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
     case TYPES.AppendResponse:
       return {
         type: 'AppendResponse',
-        group,
         from,
         to,
         term,
@@ -195,11 +191,10 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
         hintTerm: field(2),
       };
     case TYPES.Heartbeat:
-      return { type: 'Heartbeat', group, from, to, term, commit: field(0), round: field(1) };
+      return { type: 'Heartbeat', from, to, term, commit: field(0), round: field(1) };
     case TYPES.HeartbeatResponse:
       return {
         type: 'HeartbeatResponse',
-        group,
         from,
         to,
         term,
@@ -207,12 +202,11 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
         ...((flags & FLAG_A) !== 0 ? { storedIndex: field(1) } : {}),
       };
     case TYPES.ReadIndexRequest:
-      return { type: 'ReadIndexRequest', group, from, to, term, bootEpoch: field(0), token: field(1) };
+      return { type: 'ReadIndexRequest', from, to, term, bootEpoch: field(0), token: field(1) };
     case TYPES.ReadIndexResponse: {
       const index = field(2);
       return {
         type: 'ReadIndexResponse',
-        group,
         from,
         to,
         term,
@@ -223,7 +217,7 @@ export function decodeMessage(frame: Uint8Array, from: NodeId, to: NodeId, clust
       };
     }
     case TYPES.TimeoutNow:
-      return { type: 'TimeoutNow', group, from, to, term };
+      return { type: 'TimeoutNow', from, to, term };
     default:
       throw malformed(`type ${bytes[1]}`);
   }

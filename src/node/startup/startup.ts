@@ -88,7 +88,7 @@ export class Startup implements MemberPart {
   #disowned: { readonly mark: StopMark; readonly error?: KvorumError | undefined } | null = null;
 
   /** Throws ERR_CONFIG. `staged`: something was staged for a synced commit of the store. */
-  constructor(runtime: PeerRuntime, group: number, staged: () => void) {
+  constructor(runtime: PeerRuntime, staged: () => void) {
     const { credentials, env, identity, options, platform, store, waits } = (this.#runtime = runtime);
     const { initialCluster, join, name, signal } = (this.#options = options);
     const [log, { isFounder, resumption }] = [this.#log, platform];
@@ -117,10 +117,10 @@ export class Startup implements MemberPart {
       isHeld: () => this.#mayHaveBackups,
       objection: (isGathered) => this.#objection(isGathered),
       featureLevel: runtime.supportedLevel,
-      stage: (map) => stageFirstEntries(group, store.group(group), map),
+      stage: (map) => stageFirstEntries(store, map),
       schedule: (delayMs, task) => env.after(delayMs, task),
     });
-    const [cluster, mark] = [this.bootstrap.map, this.#openMark(group)];
+    const [cluster, mark] = [this.bootstrap.map, this.#openMark()];
     this.markGuard = cluster && mark && new MarkGuard({ options, platform, cluster, mark, store });
     // A node whose data belongs to a cluster restarts as a member, whatever its options say.
     if (this.bootstrap.map !== null || decideStart(this.#emptyFacts()).action !== 'join') return;
@@ -404,11 +404,11 @@ export class Startup implements MemberPart {
     return backup !== null && backup !== false && backup.resume;
   }
 
-  #openMark(group: number): OpenMark | null {
+  #openMark(): OpenMark | null {
     const [{ identity, store }, { map }] = [this.#runtime, this.bootstrap];
     const [stored, place] = [loadOpenMark(store), placeOf(this.#options.backup)];
     if (stored !== undefined) return stored || null;
-    const { voters, votersOutgoing } = store.group(group).log.configurations.at(-1)?.configuration ?? {};
+    const { voters, votersOutgoing } = store.log.configurations.at(-1)?.configuration ?? {};
     const isRestored = map?.lineage !== undefined && map.members[0]?.id === identity.id;
     const isSoleVoter = voters?.join() === identity.id && votersOutgoing?.length === 0;
     return this.#options.ephemeral && isRestored && isSoleVoter && place !== null ? { place, name: null } : null;
@@ -471,15 +471,15 @@ export class Startup implements MemberPart {
 
   #memberFacts({ connections, replica }: Member): MemberFacts {
     const { env, identity, store, transport } = this.#runtime;
-    const [{ group }, { isResolved, rows }] = [replica, connections.table];
+    const { isResolved, rows } = connections.table;
     const { configuration, leader } = replica.core.status();
     const peers = transport.peers().filter(({ hello, credential }) => isProvenMember(hello, credential));
     const members = peers.filter(({ id }) => connections.has(id));
     const isLed = (leader ?? identity.id) !== identity.id || members.some(({ hello }) => fieldsOf(hello).hasLeader);
     const isUntold = peers.some(({ hello }) => mayHaveLeader(hello));
     // A member that has joined after this disk was written may be about to report a removal.
-    const lastIndex = store.group(group).log.lastIndex();
-    const expectsNews = peers.some(({ id, hello }) => !connections.has(id) && lastIndexOf(hello, group) > lastIndex);
+    const lastIndex = store.log.lastIndex();
+    const expectsNews = peers.some(({ id, hello }) => !connections.has(id) && lastIndexOf(hello) > lastIndex);
     const isAnswered = isResolved && !expectsNews && rows.every(({ result }) => DEFINITE.has(result));
     const timeouts = (env.now() - this.#sinceMs) / DIAL_TIMEOUT_MS;
     const refusals = rows.flatMap(({ result, refusal }) =>

@@ -18,7 +18,7 @@ export function permitFormat(store: Store, format: number): boolean {
 }
 
 /** `engine`: the engine with the node's records. Returns 0 without a permission. */
-export function permittedFormat(engine: Engine): number {
+export function permittedFormat(engine: Pick<Engine, 'get'>): number {
   const record = engine.get(nodeKey(PERMITTED));
   return record === undefined ? 0 : (decodeValue(record, `the node record '${PERMITTED}'`) as number);
 }

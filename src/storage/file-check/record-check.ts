@@ -1,5 +1,5 @@
 /** Verifies the checksum of a record, whichever kind it has. */
-import { KIND, STATE_PREFIX_BYTES, keyCount } from '../keys.ts';
+import { KIND, STATE_PREFIX_BYTES, keyExtent } from '../keys.ts';
 import { decodeRun, decodeState, verifyValue } from '../record.ts';
 import { decodePointer, isPointer } from '../value-files/pointer-record.ts';
 
@@ -8,7 +8,8 @@ export function damageOf(key: Uint8Array, value: Uint8Array): string | null {
   try {
     if (key[0] === KIND.pointer || (key[0] === KIND.state && isPointer(value))) decodePointer(key, value);
     else if (key[0] === KIND.state) decodeState(key.subarray(STATE_PREFIX_BYTES), value);
-    else if (key[0] === KIND.entry) decodeRun(value, 0, keyCount(key), () => new Error('a run of entries is cut off'));
+    else if (key[0] === KIND.entry)
+      decodeRun(value, 0, keyExtent(key).count, () => new Error('a run of entries is cut off'));
     else verifyValue(value, 'a record');
     return null;
   } catch {

@@ -21,7 +21,7 @@ import {
   removeSpares,
   rewindSpare,
 } from '../directory/spare-directory.ts';
-import type { Engine } from '../engine.ts';
+import type { BatchEngine, Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
 import { DiskLogFiles } from '../log-files/disk-log-files.ts';
 import type { LogEngine } from '../log-files/log-engine.ts';
@@ -42,7 +42,7 @@ import { scanWriteAheadFiles, type ScanResult } from './wal-scanner.ts';
  *
  * @example
  * const store = await openLevelStore({ directory: 'data/n1' });
- * const { log } = store.group(0);
+ * const { log } = store;
  * log.append([{ index: 1, term: 1, kind: 'command', data }]);
  * store.commit(true, (error) => …); // on disk, or the store is poisoned
  * await store.close();
@@ -72,7 +72,7 @@ async function open(options: OpenOptions): Promise<Store> {
   const log = options.log ?? (() => undefined);
   const directory = await DataDirectory.prepare(options.directory, log);
   const { databasePath, logPath } = directory;
-  const opened = new Set<Engine>();
+  const opened = new Set<BatchEngine>();
   const guard = new ShortageGuard(log);
   const hasLogFiles = directory.format > FIRST_DATA_FORMAT;
   let lastScanned: ChainLink | null = null;
@@ -125,7 +125,7 @@ async function open(options: OpenOptions): Promise<Store> {
     if (logEngine !== null) opened.add(logEngine);
     await directory.opened();
     if (logEngine !== null) {
-      const generation = await installedGeneration(logEngine);
+      const generation = installedGeneration(logEngine);
       if (await usable(directory.path, () => isPromotionDue(databasePath, generation))) {
         if (!KvorumError.is(state)) await state.close();
         await usable(directory.path, () => promoteSpare(databasePath, generation));
@@ -158,7 +158,7 @@ async function open(options: OpenOptions): Promise<Store> {
     const { outlivesState } = options;
     const store = await openStore({
       format,
-      log: logEngine ?? (state as Engine),
+      log: logEngine,
       state,
       spares,
       lastScanned,

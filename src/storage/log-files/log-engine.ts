@@ -1,5 +1,5 @@
 /**
- * LogEngine stores the Raft logs and the small records of a node in files that only grow. An entry
+ * LogEngine stores the Raft log and the small records of a node in files that only grow. An entry
  * is written once and never moved, unlike in LevelDB, whose compactions copy it.
  *
  * Memory holds the small records, and the place of each extent of log entries. A new file begins
@@ -12,8 +12,8 @@
  */
 import { invariant } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
-import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
-import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
+import type { BatchEngine, EngineBatch, EngineRecord, LogSource } from '../engine.ts';
+import { CHAIN_KEY, extentKey, keyExtent, KIND, type Extent } from '../keys.ts';
 import { isShortage, readErrorOf } from '../shortage.ts';
 import { fileName, type LogFileName, type LogFiles } from './log-files.ts';
 import { RECORD_TYPE, encodeRecord, type Operation } from './log-record.ts';
@@ -86,9 +86,7 @@ export function isExtent(key: Uint8Array): boolean {
 /** The extents in a file are repeated if they are at most this part of a file. */
 const FEW = 1 / 4;
 
-const EXTENTS_FROM = byteString(kindKey(KIND.entry));
-
-export class LogEngine implements Engine {
+export class LogEngine implements BatchEngine, LogSource {
   readonly nonce: number;
   readonly schedule: (task: () => void) => void;
   readonly now: () => number;
@@ -118,35 +116,22 @@ export class LogEngine implements Engine {
     return this.#content.files;
   }
 
+  /** Returns the value of a small record. */
   get(key: Uint8Array): Uint8Array | undefined {
-    const { small, extents } = this.#content;
-    const name = byteString(key);
-    if (!isExtent(key)) return small.get(name)?.[1];
-    const place = extents.get(name);
+    return this.#content.small.get(byteString(key))?.[1];
+  }
+
+  smallRecords(): readonly EngineRecord[] {
+    return [...this.#content.small.values()].sort(([one], [other]) => Buffer.compare(one, other));
+  }
+
+  extents(): readonly Extent[] {
+    return [...this.#content.extents.keys()].sort().map((name) => keyExtent(Buffer.from(name, 'latin1')));
+  }
+
+  read(extent: Extent): Uint8Array | undefined {
+    const place = this.#content.extents.get(byteString(extentKey(extent)));
     return place === undefined ? undefined : this.#read(place);
-  }
-
-  /** Iterators show the records as of their creation. They read extents only while these exist. */
-  iterate(range: EngineRange): EngineIterator {
-    const { small, extents } = this.#content;
-    const from = byteString(range.from);
-    const to = byteString(range.to);
-    const found: (readonly [name: string, read: () => EngineRecord])[] = [];
-    const isInside = (name: string): boolean => name >= from && name < to;
-    for (const [name, record] of small) if (isInside(name)) found.push([name, () => record]);
-    if (to > EXTENTS_FROM) {
-      for (const [name, place] of extents) {
-        if (!isInside(name)) continue;
-        found.push([name, () => [Buffer.from(name, 'latin1'), range.keysOnly === true ? NO_VALUE : this.#read(place)]]);
-      }
-    }
-    found.sort(([a], [b]) => (a < b ? -1 : 1));
-    if (range.reverse === true) found.reverse();
-    return new LogIterator(found);
-  }
-
-  withSnapshot<T>(read: (reader: EngineReader) => T): T {
-    return read(this);
   }
 
   batch(): EngineBatch {
@@ -262,31 +247,4 @@ export class LogEngine implements Engine {
 export function newFile(number: number, random: number): LogFile {
   // Zeros follow the last record, so no record may begin with them.
   return { number, mark: Math.max(random, 1), end: 0, size: 0, extentBytes: 0 };
-}
-
-const NO_VALUE = new Uint8Array(0);
-
-class LogIterator implements EngineIterator {
-  readonly #records: readonly (readonly [name: string, read: () => EngineRecord])[];
-  #next = 0;
-
-  constructor(records: readonly (readonly [name: string, read: () => EngineRecord])[]) {
-    this.#records = records;
-  }
-
-  next(count: number): Promise<readonly EngineRecord[]> {
-    const from = this.#next;
-    this.#next = Math.min(this.#records.length, from + count);
-    return new Promise((resolve) => resolve(this.#records.slice(from, this.#next).map(([, read]) => read())));
-  }
-
-  seek(key: Uint8Array): void {
-    const name = byteString(key);
-    const at = this.#records.findIndex(([other]) => other >= name);
-    this.#next = at < 0 ? this.#records.length : at;
-  }
-
-  close(): Promise<void> {
-    return Promise.resolve();
-  }
 }

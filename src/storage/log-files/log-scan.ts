@@ -127,7 +127,7 @@ function readAgain(
 /**
  * Returns the files up to the last one without a gap in their numbers. A file before a gap was
  * deleted, and a power failure has undone that. If a file is missing that is still needed, the
- * check of the log finds the gap (log-store.ts).
+ * check of the log finds the gap (extent-log.ts).
  */
 function unbroken(all: readonly LogFileName[]): readonly LogFileName[] {
   let from = all.length - 1;

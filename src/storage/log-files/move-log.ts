@@ -1,14 +1,22 @@
 /**
- * Moves the log and the node's records out of LevelDB, from data format 2 to 3. The first release
- * cannot read format 3. So this waits until the cluster has finished its upgrade, after which the
- * first release cannot return anyway.
+ * Reads the log of data format 2, which is in LevelDB, and moves it with the node's records into
+ * the files of format 3. The move waits until the cluster has finished its upgrade
+ * (format-permit.ts).
  *
  * The new files count once the directory's marker names format 3. Until then the next start begins
  * again, and from then on the old records are garbage.
  */
 import { decodeLink } from '../chain.ts';
-import { firstOf, type Engine, type EngineRange, type EngineRecord } from '../engine.ts';
-import { CHAIN_KEY, KIND, kindKey, type KeyBounds } from '../keys.ts';
+import {
+  collect,
+  firstOf,
+  type BatchEngine,
+  type Engine,
+  type EngineRange,
+  type EngineRecord,
+  type LogSource,
+} from '../engine.ts';
+import { CHAIN_KEY, extentKey, keyExtent, KIND, kindKey, type KeyBounds } from '../keys.ts';
 import { WriteQueue } from '../write-queue.ts';
 
 /** Kinds of keys that move. The small records are deleted last, so that an interruption shows. */
@@ -20,8 +28,19 @@ const MOVED: readonly KeyBounds[] = [
 /** Records in a batch. LevelDB returns fewer if they are large. */
 const RECORDS = 1000;
 
+/** Returns the log of a directory of format 2. Its small records include those of the state. */
+export async function readUnmovedLog(engine: Engine): Promise<LogSource> {
+  const small = await collect(engine, { from: kindKey(0), to: kindKey(KIND.entry) });
+  const keys = await collect(engine, { from: kindKey(KIND.entry), to: kindKey(KIND.entry + 1), keysOnly: true });
+  return {
+    smallRecords: () => small.splice(0),
+    extents: () => keys.splice(0).map(([key]) => keyExtent(key)),
+    read: (extent) => engine.get(extentKey(extent)),
+  };
+}
+
 /** Copies the log and the node's records from the engine of format 2 into a new, empty one. */
-export async function moveLog(from: Engine, to: Engine): Promise<void> {
+export async function moveLog(from: Engine, to: BatchEngine): Promise<void> {
   const queue = new WriteQueue(to, null);
   for (const range of MOVED) {
     await visit(from, range, async (records) => {

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../errors.ts';
 import { DATA_FORMAT, FIRST_DATA_FORMAT } from '../directory/directory-marker.ts';
 import type { Engine } from '../engine.ts';
+import type { LogEngine } from '../log-files/log-engine.ts';
 import { MemoryDisk, type CrashOptions, type MemoryDiskOptions } from './memory-disk.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
 import { isBlank, type SpareFiles } from '../state-database.ts';
@@ -40,7 +41,7 @@ export interface MemoryStore extends Store {
  *
  * @example
  * let store = await openMemoryStore();
- * store.group(0).log.append(entries);
+ * store.log.append(entries);
  * store.commit(false, () => undefined);
  * store = await store.crash(); // the entries are gone
  *
@@ -89,9 +90,9 @@ export function sparesOf(disk: MemoryDisk): SpareFiles {
 export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
   const spares = sparesOf(disk);
   const state = disk.engine();
-  if (disk.logFiles === null) return { format: FIRST_DATA_FORMAT, log: state, state, spares };
+  if (disk.logFiles === null) return { format: FIRST_DATA_FORMAT, log: null, state, spares };
   let random = state.nonce;
-  let log: Engine;
+  let log: LogEngine;
   try {
     log = await openLogEngine({
       files: disk.logFiles,
@@ -102,7 +103,7 @@ export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
       fileBytes: FILE_BYTES,
       growBytes: GROW_BYTES,
     });
-    if (disk.spareGeneration === (await installedGeneration(log))) disk.promoteSpare();
+    if (disk.spareGeneration === installedGeneration(log)) disk.promoteSpare();
     else if (!isBlank(state)) disk.removeSpare();
   } catch (error) {
     await state.close();

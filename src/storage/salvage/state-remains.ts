@@ -1,11 +1,10 @@
-/** Finds the state of a group in the remains of a damaged database. */
+/** Finds the state in the remains of a damaged database. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
-import type { GroupId } from '../../raft/types.ts';
 import { byteString } from '../bytes.ts';
 import { DATABASE } from '../directory/directory-marker.ts';
 import { damageOf } from '../file-check/record-check.ts';
-import { KIND, STATE_PREFIX_BYTES, groupKey, stateKey } from '../keys.ts';
+import { KIND, STATE_PREFIX_BYTES, smallKey, stateKey } from '../keys.ts';
 import { VALUE_FILES } from '../log-files/log-files.ts';
 import { RECORD_HEADER_BYTES } from '../record.ts';
 import { decodePosition } from '../state-snapshot.ts';
@@ -42,12 +41,12 @@ const NOTHING = new Uint8Array(0);
  * `logBase`: index before the first entry of the log. If the state before the damage of a
  * write-ahead file reaches it, the log has all that follows, so the rest of the file is ignored.
  */
-export async function readStateRemains(dataDir: string, group: GroupId, logBase: number): Promise<StateRemains> {
+export async function readStateRemains(dataDir: string, logBase: number): Promise<StateRemains> {
   const directory = join(dataDir, DATABASE);
   const remains = await LevelRemains.read(directory);
-  if ((positionIn(remains, group)?.index ?? 0) < logBase) remains.addLaterBatches();
-  const position = positionIn(remains, group);
-  const prefix = position === null ? newestPrefix(remains, group) : byteString(stateKey(group, position.generation));
+  if ((positionIn(remains)?.index ?? 0) < logBase) remains.addLaterBatches();
+  const position = positionIn(remains);
+  const prefix = position === null ? newestPrefix(remains) : byteString(stateKey(position.generation));
   const records: FoundRecord[] = [];
   for (const name of [...remains.records.keys()].filter((one) => one.startsWith(prefix)).toSorted()) {
     const { stored, sequence } = remains.records.get(name)!;
@@ -74,21 +73,21 @@ export async function readStateRemains(dataDir: string, group: GroupId, logBase:
   };
 }
 
-function positionIn({ records }: LevelRemains, group: GroupId): ReturnType<typeof decodePosition> | null {
+function positionIn({ records }: LevelRemains): ReturnType<typeof decodePosition> | null {
   const [record, sum] = [KIND.stateMeta, KIND.sum].map((kind) => {
-    const key = groupKey(kind, group);
+    const key = smallKey(kind);
     const stored = records.get(byteString(key))?.stored ?? null;
     return stored !== null && damageOf(key, stored) === null ? stored : undefined;
   });
-  return record === undefined ? null : decodePosition(record, sum, group);
+  return record === undefined ? null : decodePosition(record, sum);
 }
 
 /** Returns the prefix of the generation that was written last. */
-function newestPrefix({ records }: LevelRemains, group: GroupId): string {
-  const ofGroup = byteString(groupKey(KIND.state, group));
-  let newest = { name: byteString(stateKey(group, 1)), sequence: UNVERIFIED };
+function newestPrefix({ records }: LevelRemains): string {
+  const ofState = byteString(smallKey(KIND.state));
+  let newest = { name: byteString(stateKey(1)), sequence: UNVERIFIED };
   for (const [name, { stored, sequence }] of records) {
-    if (stored !== null && sequence > newest.sequence && name.startsWith(ofGroup)) newest = { name, sequence };
+    if (stored !== null && sequence > newest.sequence && name.startsWith(ofState)) newest = { name, sequence };
   }
   return newest.name.slice(0, STATE_PREFIX_BYTES);
 }

@@ -12,7 +12,6 @@ function replicaAt(levels: { own: number; cluster: number }) {
   const proposed: Proposal[] = [];
   const machine = { featureLevel: levels.own, kv: storeOf().store };
   const replica = {
-    group: 1,
     machine,
     loading: false,
     trust: trustOf(),

@@ -7,7 +7,7 @@ import { trustOf } from '../trusted.ts';
 test('a node that no longer writes its state refuses snapshots in time, again and again', async () => {
   const time = new VirtualTime();
   const env = time.process(() => 0.5);
-  const { state } = (await openMemoryStore()).group(1);
+  const { state } = await openMemoryStore();
   const exporter = new SnapshotExporter({
     env,
     cluster: () => ({ clusterId: '77' }),

@@ -44,7 +44,7 @@ test.each([1, 2])('a snapshot saved under load equals a replay of the log up to 
   for await (const chunk of records) for (const record of chunk) saved.add(record);
 
   const store = await openMemoryStore({ disk: follower.disk });
-  const { log } = store.group(1);
+  const { log } = store;
   const view = new MemoryView();
   const machine = new Machine(view);
   machine.restored();
@@ -127,7 +127,6 @@ test('other nodes join a restored cluster, and members of the old one cannot', a
 /** Restores this file while the clock shows `wallTime`. */
 async function restoreAt(file: Buffer, wallTime: number, above: number | null): Promise<NewCluster> {
   return await createClusterFrom(await openMemoryStore(), await originOf(file), {
-    group: 1,
     name: 'm1',
     address: 'm1:1',
     startId: 'm1',

@@ -11,7 +11,7 @@ import { SILENT, trustOf } from '../trusted.ts';
 const PARTS = 200;
 const WORK_MS = 2;
 
-const group = (await openMemoryStore()).group(1);
+const store = await openMemoryStore();
 
 /** Each part takes 2 ms, and time passes only with work and rest. */
 function checker(damage: (part: number) => string | null = () => null, isOfLog = false) {
@@ -32,12 +32,18 @@ function checker(damage: (part: number) => string | null = () => null, isOfLog =
     queueMicrotask(task);
     return () => undefined;
   };
-  const replica = { trust: trustOf(), machine: emptyMachine(group), loading: false, replacements: 0 };
+  const replica = { trust: trustOf(), machine: emptyMachine(store), loading: false, replacements: 0 };
   const env = { now: () => state.now, after };
   return {
     state,
     replica,
-    checker: new DiskChecker({ name: 'n1', logger: SILENT, env, store: { checkFiles }, group, replica }),
+    checker: new DiskChecker({
+      name: 'n1',
+      logger: SILENT,
+      env,
+      store: { checkFiles, log: store.log, state: store.state },
+      replica,
+    }),
   };
 }
 

@@ -149,14 +149,7 @@ describe('a member of a formed cluster', () => {
       { bootEpoch: 5, indexes: { 1: 101 } },
       {},
       'ERR_MEMBER_REPLACED',
-      /entry 100 of group 1.*entry 101/s,
-    ],
-    [
-      'a log that lacks a group',
-      { bootEpoch: 5, indexes: { 1: 7, 9: 3 } },
-      {},
-      'ERR_MEMBER_REPLACED',
-      /entry 0 of group 9/,
+      /entry 100.*entry 101/s,
     ],
   ];
   test.each(refused)('refuses %s', (_what, remembered, given, code, message) => {

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import type { KvorumError } from '../../../src/errors.ts';
 import { stageSecret } from '../../../src/node/records/join-records.ts';
-import { collect } from '../../../src/storage/engine.ts';
+import { collect, type Engine } from '../../../src/storage/engine.ts';
 import { kindKey } from '../../../src/storage/keys.ts';
 import { openEngines, openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { agentKeyOf } from '../../../src/transport/handshake/proof.ts';
@@ -12,8 +12,8 @@ import { strangerHello } from '../../transport/handshake.ts';
 
 /** Everything on the disk of a node, as text. */
 async function stored({ disk }: SimNode): Promise<string> {
-  const { log } = await openEngines(disk.copy({}));
-  const records = await collect(log, { from: kindKey(0), to: kindKey(0xff) });
+  const { log, state } = await openEngines(disk.copy({}));
+  const records = log?.smallRecords() ?? (await collect(state as Engine, { from: kindKey(0), to: kindKey(0xff) }));
   return records.map((record) => record.map((bytes) => Buffer.from(bytes).toString()).join(' ')).join('\n');
 }
 

@@ -131,7 +131,7 @@ test('a node with a join token gets no more rights by closing one of two connect
   await cluster.until(() => second.peers().length === 1, 'the second link is up');
   const [peer] = second.peers();
   const { name: victim } = cluster.nodes.find((node) => node !== member) as SimNode;
-  const call = { group: 1, bootEpoch: 1, request: 1, timeoutMs: 5000 };
+  const call = { bootEpoch: 1, request: 1, timeoutMs: 5000 };
   second.send(peer?.id ?? '', 'client', encodeMemberCall({ ...call, operation: { type: 'remove', member: victim } }));
   await cluster.advance(5000);
   expect(member.node.cluster().members.map(({ name }) => name)).toContain(victim);

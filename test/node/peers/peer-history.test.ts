@@ -10,13 +10,13 @@ describe('the stored history of peers', () => {
     expect(history.get('7')).toBeUndefined();
     expect(history.stage(0)).toBe(false);
     history.noteEpoch('7', 3);
-    history.noteIndex('7', 1, 100);
-    history.noteIndex('7', 1, 50);
+    history.noteIndex('7', 100);
+    history.noteIndex('7', 50);
     history.noteEpoch('7', 2);
-    history.noteIndex('8', 2, 5);
+    history.noteIndex('8', 5);
     expect(history.get('7')).toEqual({ bootEpoch: 3, indexes: { 1: 100 } });
     expect(history.stage(10)).toBe(true);
-    history.noteIndex('7', 1, 101);
+    history.noteIndex('7', 101);
     expect(history.stage(900)).toBe(false);
     expect(history.stage(1010)).toBe(true);
     expect(history.stage(5000)).toBe(false);
@@ -57,9 +57,9 @@ describe('the stored history of peers', () => {
 
   test('is empty when the record is not one', async () => {
     const store = await openMemoryStore();
-    store.node.set('peers', { 7: { bootEpoch: 'x' }, 8: null, 9: { bootEpoch: 4, indexes: { 1: 'y', 2: 6 } } });
+    store.node.set('peers', { 7: { bootEpoch: 'x' }, 8: null, 9: { bootEpoch: 4, indexes: { 1: 'y' } } });
     const history = new PeerHistory(store.node);
     expect(history.get('7')).toBeUndefined();
-    expect(history.get('9')).toEqual({ bootEpoch: 4, indexes: { 2: 6 } });
+    expect(history.get('9')).toEqual({ bootEpoch: 4, indexes: {} });
   });
 });

@@ -12,12 +12,11 @@ const members = [
 
 async function firstEntries(featureLevel?: number): Promise<{ entries: readonly Entry[]; commit: number }> {
   const store = await openMemoryStore();
-  const group = store.group(7);
-  stageFirstEntries(7, group, { clusterId: '99', members, ...(featureLevel !== undefined && { featureLevel }) });
+  stageFirstEntries(store, { clusterId: '99', members, ...(featureLevel !== undefined && { featureLevel }) });
   await new Promise<void>((resolve, reject) => {
     store.commit(true, (error) => (error === null ? resolve() : reject(error)));
   });
-  const { log } = group;
+  const { log } = store;
   const entries = Array.from({ length: log.lastIndex() }, (_, i) => log.entries(i + 1, i + 2, Infinity)[0]!);
   const { commit } = log.hardState;
   await store.close();
@@ -39,7 +38,7 @@ describe('the first log entries', () => {
   test('raise the feature level one by one, each with the bytes that all versions write, and uncommitted', async () => {
     const [first] = (await firstEntries()).entries;
     const { entries, commit } = await firstEntries(3);
-    expect(entries.map(hex)).toEqual([hex(first!), '2 1 command 01001400000007000000000000000095c000c0009103']);
+    expect(entries.map(hex)).toEqual([hex(first!), '2 1 command 01001400000001000000000000000095c000c0009103']);
     expect(decodeCommand(entries[1]!.data).operation).toEqual({ type: 'upgrade', level: 3 });
     expect(commit).toBe(1);
   });

@@ -2,12 +2,12 @@ import { expect, test } from 'vitest';
 import { IndexInvariants } from '../../../src/node/replica/index-invariants.ts';
 import { EMPTY_CONFIGURATION } from '../../../src/raft/configuration.ts';
 import type { Entry, Message, Ready } from '../../../src/raft/types.ts';
-import type { GroupStore } from '../../../src/storage/types.ts';
+import type { ReplicaStore } from '../../../src/storage/types.ts';
 
 /** A restarted member with the entries 4 to 9. It has applied 6, and stored the commit index 5. */
 function restarted(flushedIndex = 6): IndexInvariants {
   const log = { firstIndex: () => 4, lastIndex: () => 9, hardState: { term: 2, vote: null, commit: 5 } };
-  return new IndexInvariants({ log, state: { flushed: { index: flushedIndex } } } as GroupStore, 6);
+  return new IndexInvariants({ log, state: { flushed: { index: flushedIndex } } } as ReplicaStore, 6);
 }
 
 const entry = (index: number): Entry => ({ index, term: 2, kind: 'command', data: new Uint8Array(0) });

@@ -155,7 +155,7 @@ describe('snapshots', () => {
     // The leader compacts the log once the follower has the snapshot.
     expect(leader.replica.core.status().firstIndex).toBeGreaterThan(firstIndex);
     // The log shrinks with each flush of the state, every 50 ms.
-    await cluster.time.run(() => leader.store.group(1).log.bytes < 64 * 1024, 50);
+    await cluster.time.run(() => leader.store.log.bytes < 64 * 1024, 50);
     stop = true;
     await cluster.settle(Promise.all(writers));
   });
@@ -169,7 +169,7 @@ describe('snapshots', () => {
     for (let i = 0; i < 20; i++) await cluster.settle(leader.put(`k${i}`, 'x'.repeat(50_000)));
     await cluster.time.run(() => leader.replica.core.status().firstIndex > 10, 5000);
     // An empty replica gets everything.
-    expect(disk.group(1).state.flushed.index).toBeLessThan(leader.replica.core.status().firstIndex);
+    expect(disk.state.flushed.index).toBeLessThan(leader.replica.core.status().firstIndex);
     await late.start(disk);
     await cluster.time.run(() => !late.replica.loading && late.replica.machine.kv.get('k19') !== null, 20_000);
     expect(leader.failure).toBeNull();

@@ -32,7 +32,7 @@ const HISTORY_RECORD = new RecordWriter().encode({
 /** Stores a record with a changed byte in a valid block, as after a compaction of damaged data. */
 async function storeDamaged(key: Uint8Array, at: number): Promise<void> {
   const store = await openLevelStore({ directory });
-  const { log, state } = store.group(1);
+  const { log, state } = store;
   log.append([{ index: 1, term: 1, kind: 'command', data: new Uint8Array(0) }]);
   state.put(key, HISTORY_RECORD);
   state.seal({ index: 1, term: 1 });
@@ -44,8 +44,8 @@ async function storeDamaged(key: Uint8Array, at: number): Promise<void> {
     keyEncoding: 'view',
     valueEncoding: 'view',
   });
-  const stored = (await database.get(stateKey(1, 1, key)))!;
-  await database.put(stateKey(1, 1, key), stored.with(at, stored.at(at)! ^ 1));
+  const stored = (await database.get(stateKey(1, key)))!;
+  await database.put(stateKey(1, key), stored.with(at, stored.at(at)! ^ 1));
   await database.close();
   // Opening moves this write into a table. Kvorum would refuse it in a write-ahead file.
   await database.open();
@@ -60,7 +60,7 @@ test.each([
   await storeDamaged(key, at);
   const store = await openLevelStore({ directory });
   try {
-    const loading = loadMachine(store.group(1));
+    const loading = loadMachine(store);
     await expect(loading).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
     await expect(loading).rejects.toThrow(message);
   } finally {

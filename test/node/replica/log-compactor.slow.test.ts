@@ -16,7 +16,7 @@ async function start(): Promise<{ leader: SimNode; follower: SimNode }> {
       ...platform,
       openStore: async (options) => {
         const store = await platform.openStore(options);
-        logs.set(name, store.group(1).log);
+        logs.set(name, store.log);
         return store;
       },
     }),

@@ -8,7 +8,7 @@ describe('Loop', () => {
   it('writes the staged data of a turn with its sync, although the end of the turn commits without one', async () => {
     const time = new VirtualTime();
     const store = await openMemoryStore({ schedule: (task) => void time.schedule(1, task) });
-    const { log } = store.group(1);
+    const { log } = store;
     const loop = new Loop({
       env: time.process(() => 0),
       store,
@@ -19,7 +19,6 @@ describe('Loop', () => {
     });
     let persisted = false;
     const replica = {
-      group: 1,
       turn: () => {
         log.append([{ index: 1, term: 1, kind: 'noop', data: new Uint8Array(0) }]);
         return { staged: true, sync: true, persisted: [() => (persisted = true)] };
@@ -28,7 +27,7 @@ describe('Loop', () => {
       afterTurn: () => store.commit(false, () => {}),
       close: () => {},
     };
-    loop.add(replica as unknown as Replica);
+    loop.attach(replica as unknown as Replica);
     loop.start();
     await time.run(() => persisted, 10);
     loop.stop(new Error() as never);

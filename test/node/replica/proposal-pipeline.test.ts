@@ -14,7 +14,6 @@ test('each traced command of a frame gets the span of its caller, and each trace
   const pipeline = new ProposalPipeline({
     syncMs: () => 0,
     env: realEnvironment,
-    group: 1,
     id: 'n1',
     bootEpoch: 1,
     tracer,
@@ -45,7 +44,7 @@ test('each traced command of a frame gets the span of its caller, and each trace
     });
   });
   const commands = Array.from({ length: 4096 }, () => command);
-  pipeline.proposeFrame('n2', { group: 1, bootEpoch: 1, request: 1, timeoutMs: 1000, commands, traces }, true);
+  pipeline.proposeFrame('n2', { bootEpoch: 1, request: 1, timeoutMs: 1000, commands, traces }, true);
   expect(added.map(({ span }) => span?.spanContext().traceId)).toEqual(
     commands.map((_, at) => (at % 2 === 0 ? traceId(at) : undefined)),
   );

@@ -34,7 +34,7 @@ describe('Proposals', () => {
     const proposals = new Proposals(limits);
     const [a, b] = [probe(), probe()];
     const request = proposals.forward('n1', [a, b]);
-    const frame = { group: 1, bootEpoch: 1, request, term: 2 };
+    const frame = { bootEpoch: 1, request, term: 2 };
     proposals.placed('n3', { ...frame, places: [[1, 5]] });
     proposals.placed('n1', {
       ...frame,
@@ -60,7 +60,7 @@ describe('Proposals', () => {
   ])('forgets the places of a request at %s', (_, end) => {
     const proposals = new Proposals(limits);
     const request = proposals.forward('n1', [probe()]);
-    proposals.placed('n1', { group: 1, bootEpoch: 1, request, term: 2, places: [[0, 5]] });
+    proposals.placed('n1', { bootEpoch: 1, request, term: 2, places: [[0, 5]] });
     end(proposals);
     expect(proposals.placedCount).toBe(0);
   });

@@ -6,9 +6,9 @@ import { recordKey } from '../../../src/machine/record-table.ts';
 import { TABLES } from '../../../src/machine/tables.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { Replica } from '../../../src/node/replica/replica.ts';
-import { groupKey, KIND, STATE_PREFIX_BYTES } from '../../../src/storage/keys.ts';
+import { smallKey, KIND, STATE_PREFIX_BYTES } from '../../../src/storage/keys.ts';
 import { MemoryDisk } from '../../../src/storage/memory/memory-disk.ts';
-import { GroupState } from '../../../src/storage/state-store.ts';
+import { StoredState } from '../../../src/storage/state-store.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../../src/testing/index.ts';
 import * as steps from '../../support/kv/steps.ts';
 import { addCounter, dropSum, dropValueFile, stateKeys } from '../../sim/state-damage.ts';
@@ -89,7 +89,7 @@ describe('a member with a healthy donor', () => {
     const [n1] = await begin({ limits: { logKeepBytes: 8192 } });
     for (let i = 0; i < 12; i++) await store(n1, `key${i}`, 'x'.repeat(200_000));
     // Earlier releases receive it in the database in use.
-    vi.spyOn(GroupState.prototype, 'receiveFirst').mockImplementationOnce(function (this: GroupState, id) {
+    vi.spyOn(StoredState.prototype, 'receiveFirst').mockImplementationOnce(function (this: StoredState, id) {
       return this.receiveSnapshot(id);
     });
     const n4 = cluster.add('n4');
@@ -299,7 +299,7 @@ describe.each([0, 1000])('a learner that loses its state %i ms after it has join
     await cluster.until(() => replicas.has('n2'), 'the join');
     if (afterMs > 0) await cluster.advance(afterMs);
     n2.crash({ keepUnsynced: Infinity });
-    n2.disk.insert(groupKey(KIND.stateMeta, 1), new Uint8Array(9));
+    n2.disk.insert(smallKey(KIND.stateMeta), new Uint8Array(9));
     if (!hasDonor) {
       flip(n1, key);
       await expect(get(n1, 'a')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });

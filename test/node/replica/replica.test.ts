@@ -131,7 +131,7 @@ describe('replicas joined to memory', () => {
     await cluster.settle(writing);
     await converged(cluster);
     expect(late.stale('before')).toBe('the crash');
-    expect(late.store.group(1).log.firstIndex()).toBeGreaterThan(100);
+    expect(late.store.log.firstIndex()).toBeGreaterThan(100);
     expect(leader.replica.core.status().term).toBe(term);
     // State from a snapshot survives the next power loss.
     const again = await late.crash();

@@ -31,10 +31,9 @@ function end(store: MemoryStore, self: string, bootEpoch: number, now = (): numb
   const ended: { index: number; ok: boolean }[] = [];
   const snapshots = new Snapshots(
     {
-      group: 1,
       self,
       bootEpoch,
-      state: store.group(1).state,
+      state: store.state,
       now,
       turn: step,
       send: (_to, parts) => sent.push(Buffer.concat(parts)) > 0,
@@ -65,7 +64,7 @@ function putRecord(state: StateStore, name: string, value: unknown): void {
 /** Returns a store whose state is one record, applied at `index`. */
 async function filled(index: number, value: string): Promise<MemoryStore> {
   const store = await openMemoryStore();
-  const { state } = store.group(1);
+  const { state } = store;
   putRecord(state, 'key', value);
   state.seal({ index, term: 1 });
   state.stageFlush(1000);
@@ -76,7 +75,7 @@ async function filled(index: number, value: string): Promise<MemoryStore> {
 /** Returns a store whose snapshot has 40 chunks of one record. */
 async function large(): Promise<MemoryStore> {
   const store = await openMemoryStore();
-  const { state } = store.group(1);
+  const { state } = store;
   for (let i = 0; i < 40; i++) putRecord(state, `key ${i}`, Buffer.alloc(200_000));
   state.seal({ index: 5, term: 1 });
   state.stageFlush(Infinity);
@@ -220,12 +219,12 @@ describe('Snapshots', () => {
       read: () => Promise.reject(shortage),
       close: vi.fn<() => void>(),
     };
-    vi.spyOn(sender.store.group(1).state, 'openSnapshot').mockReturnValueOnce(failing);
+    vi.spyOn(sender.store.state, 'openSnapshot').mockReturnValueOnce(failing);
     await transfer();
     expect(sender.ended).toEqual([{ index: 5, ok: false }]);
     expect(failing.close).toHaveBeenCalled();
 
-    vi.spyOn(receiver.store.group(1).state, 'receiveSnapshot').mockRejectedValueOnce(shortage);
+    vi.spyOn(receiver.store.state, 'receiveSnapshot').mockRejectedValueOnce(shortage);
     await transfer();
     sender.snapshots.peerGone('2');
     expect(receiver.received).toEqual([]);
@@ -279,7 +278,7 @@ describe('Snapshots', () => {
 
   it('does not take a repeated answer for that to the next chunk', async () => {
     const store = await openMemoryStore();
-    const { state } = store.group(1);
+    const { state } = store;
     for (let i = 0; i < 9; i++) putRecord(state, `key ${i}`, Buffer.alloc(50_000));
     state.seal({ index: 5, term: 1 });
     state.stageFlush(Infinity);

@@ -6,7 +6,7 @@ import * as fc from '../../support/property.ts';
 
 const CLUSTER = '12345678901234567890';
 const cluster = clusterIdBytes(CLUSTER);
-const base = { group: 7, from: '1', to: '2', term: 3 } as const;
+const base = { from: '1', to: '2', term: 3 } as const;
 
 function entry(index: number, text: string): Entry {
   return { index, term: 3, kind: 'command', data: new TextEncoder().encode(text) };

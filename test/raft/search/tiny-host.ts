@@ -17,7 +17,6 @@ import { createOpenRaft } from './open-core.ts';
 const ELECTION_TICKS = 6;
 const MIB = 1 << 20;
 const OPTIONS = {
-  group: 1,
   electionTicks: ELECTION_TICKS,
   heartbeatTicks: 1,
   crashHintTicks: 2,
@@ -172,7 +171,7 @@ export class TinyHost {
     for (const { to, term } of ready.snapshotRequests) {
       const configuration = core.configurationAt(base);
       const snapshot: Snapshot = { index: base, term: log[base - 1]!.term, configuration, log: log.slice(0, base) };
-      this.sent.push({ type: 'InstallSnapshot', group: OPTIONS.group, from, to, term, snapshot });
+      this.sent.push({ type: 'InstallSnapshot', from, to, term, snapshot });
       core.snapshotSent(to, base, true);
     }
     const applied = ready.committed.at(-1)?.index;

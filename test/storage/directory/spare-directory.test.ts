@@ -32,7 +32,7 @@ const recordsOf = (age: string): [string, string][] => [
 async function contentOf(directory: string): Promise<object> {
   const store = await openLevelStore({ directory });
   try {
-    const { log, state } = store.group(1);
+    const { log, state } = store;
     const records: (string | undefined)[][] = [];
     await state.scan(({ key, value }) => records.push([text(key), text(value)]));
     const others = (await readdir(join(directory, 'db'))).filter((name) => /^(?:repair-|notes)/u.test(name));
@@ -51,15 +51,14 @@ test.each(['receiveRepair', 'receiveFirst'] as const)(
     });
     const directory = join(root, 'n1');
     const store = await openLevelStore({ directory });
-    const group = store.group(1);
-    group.log.append(entries(1, 9, 1));
+    store.log.append(entries(1, 9, 1));
     if (receive === 'receiveRepair') {
-      for (const [key, value] of recordsOf('old')) group.state.put(bytes(key), bytes(value));
-      applyTo(group, 4, 1);
+      for (const [key, value] of recordsOf('old')) store.state.put(bytes(key), bytes(value));
+      applyTo(store, 4, 1);
     }
     await commit(store);
     await writeFile(join(directory, 'db', 'notes'), 'of the operator');
-    const receiver = await group.state[receive]({ source: '2:1', index: 7, term: 1 });
+    const receiver = await store.state[receive]({ source: '2:1', index: 7, term: 1 });
     await receiver.write(recordsOf('new').map(([key, value]) => ({ key: bytes(key), value: bytes(value) })));
     await receiver.finish();
 
@@ -71,9 +70,9 @@ test.each(['receiveRepair', 'receiveFirst'] as const)(
       await cp(directory, crashes.at(-1)!, { recursive: true });
     };
     receiver.stageInstall({ index: 7, term: 1, configuration: EMPTY_CONFIGURATION });
-    group.log.setHardState({ term: 1, vote: null, commit: 7 });
+    store.log.setHardState({ term: 1, vote: null, commit: 7 });
     await commit(store);
-    await group.state.scan(() => undefined);
+    await store.state.scan(() => undefined);
     hook.beforeStep = null;
     await store.close();
 
@@ -91,15 +90,14 @@ test('a repair begins only if the disk has room for a whole copy, beside the res
   const directory = join(testDirectory(), 'n1');
   const store = await openLevelStore({ directory });
   onTestFinished(() => store.close());
-  const group = store.group(1);
-  group.log.append(entries(1, 1, 1));
-  for (let at = 0; at < 4; at++) group.state.put(bytes(`file ${at}`), new Uint8Array(2 ** 20));
-  applyTo(group, 1, 1);
+  store.log.append(entries(1, 1, 1));
+  for (let at = 0; at < 4; at++) store.state.put(bytes(`file ${at}`), new Uint8Array(2 ** 20));
+  applyTo(store, 1, 1);
   await commit(store);
   const id = { source: '2:1', index: 7, term: 1 };
   hook.freeBytes = (48 + 3) * 2 ** 20;
-  await expect(group.state.receiveRepair(id)).rejects.toThrow('make room for a second copy');
+  await expect(store.state.receiveRepair(id)).rejects.toThrow('make room for a second copy');
   expect((await readdir(join(directory, 'db'))).join()).not.toContain('repair-');
   hook.freeBytes = 2 ** 40;
-  expect((await group.state.receiveRepair(id)).after).toBeNull();
+  expect((await store.state.receiveRepair(id)).after).toBeNull();
 });

@@ -56,7 +56,7 @@ describe.each([
   afterEach(() => store.close());
 
   async function write(round: string): Promise<void> {
-    const { log, state } = store.group(1);
+    const { log, state } = store;
     const index = log.lastIndex() + 1;
     log.append([{ index, term: 1, kind: 'command', data: Buffer.alloc(200_000, round) }]);
     for (let i = 0; i < KEYS; i++) state.put(Buffer.from(`${round}/${i}`), Buffer.from(`{"value":${i * 7919}}`));

@@ -27,7 +27,7 @@ async function makeImage(sizes: readonly number[]): Promise<Image> {
   const store = await openLevelStore({ directory: live });
   const random = seededRandom(42);
   for (const [at, size] of sizes.entries()) {
-    store.group(1).log.append([entry(at + 1, 1, Buffer.from(Array.from({ length: size }, () => random() * 256)))]);
+    store.log.append([entry(at + 1, 1, Buffer.from(Array.from({ length: size }, () => random() * 256)))]);
     await commit(store);
   }
   await cp(live, directory, { recursive: true });
@@ -52,14 +52,14 @@ async function openWith(image: Image, log: Uint8Array): Promise<number | string>
   await writeFile(image.logPath.replace(image.directory, directory), log);
   try {
     const store = await openLevelStore({ directory });
-    const { log: found } = store.group(1);
+    const { log: found } = store;
     const count = found.entries(1, found.lastIndex() + 1, Infinity).length;
     // The recovered log accepts the next entry.
     found.append([entry(count + 1, 1, 'more')]);
     await commit(store);
     await store.close();
     const again = await openLevelStore({ directory });
-    expect(again.group(1).log.lastIndex()).toBe(count + 1);
+    expect(again.log.lastIndex()).toBe(count + 1);
     await again.close();
     return count;
   } catch (error) {
@@ -264,7 +264,7 @@ describe('which files are read', () => {
     // Invalid bytes after complete batches count as a torn tail.
     await appendFile(image.logPath, Buffer.alloc(50, 1));
     const store = await openLevelStore({ directory: image.directory });
-    expect(store.group(1).log.lastIndex()).toBe(2);
+    expect(store.log.lastIndex()).toBe(2);
     await store.close();
   });
 });

@@ -52,7 +52,7 @@ async function interrupted(count: number, bytes: number): Promise<{ files: Memor
   const random = seededRandom(bytes);
   const add = (index: number): void => {
     const data = Buffer.from(Array.from({ length: bytes }, () => random() * 256));
-    store.group(1).log.append([entry(index, 1, data)]);
+    store.log.append([entry(index, 1, data)]);
   };
   for (let i = 1; i < count; i++) {
     add(i);
@@ -68,7 +68,7 @@ async function interrupted(count: number, bytes: number): Promise<{ files: Memor
 
 async function lastIndex(files: MemoryLogFiles, expected: readonly number[]): Promise<void> {
   const { store } = await open(files.copy(land), 2);
-  const { log } = store.group(1);
+  const { log } = store;
   expect(expected).toContain(log.lastIndex());
   expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
   const next = log.lastIndex() + 1;
@@ -106,14 +106,14 @@ describe('a write that a power failure has torn', () => {
 test('a write whose sync has failed is on disk after the next start, if that finds it', async () => {
   const disk = new MemoryDisk({ hasLogFiles: true });
   let store = await openMemoryStore({ disk });
-  store.group(1).log.append([entry(1, 1)]);
+  store.log.append([entry(1, 1)]);
   await commit(store);
   disk.failNextWrite(new Error('EIO'), { landed: true });
-  store.group(1).log.append([entry(2, 1)]);
+  store.log.append([entry(2, 1)]);
   await expect(commit(store)).rejects.toMatchObject({ code: 'ERR_STORE_POISONED' });
   for (const crash of [{ keepUnsynced: Infinity }, {}, {}]) {
     store = await store.crash(crash);
-    expect(store.group(1).log.lastIndex()).toBe(2);
+    expect(store.log.lastIndex()).toBe(2);
   }
 });
 
@@ -143,7 +143,7 @@ describe('damage', () => {
       await expect(open(copy)).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
     }
     const { store } = await open(files.copy(land));
-    expect(store.group(1).log.lastIndex()).toBe(29);
+    expect(store.log.lastIndex()).toBe(29);
   });
 });
 
@@ -154,13 +154,13 @@ describe('files whose entries are all compacted', () => {
     const { store } = await open(files, 1, state);
     store.node.set('name', 'n1');
     for (let i = 1; i <= 30; i++) {
-      store.group(1).log.append([entry(i, 1, Buffer.alloc(3000, i))]);
+      store.log.append([entry(i, 1, Buffer.alloc(3000, i))]);
       await commit(store);
     }
-    applyTo(store.group(1), 30, 1);
+    applyTo(store, 30, 1);
     await commit(store);
     const before = files.copy(land);
-    store.group(1).log.compact(25);
+    store.log.compact(25);
     while (store.reclaiming || store.busy) await commit(store, false);
     await commit(store);
     await store.close();
@@ -172,8 +172,8 @@ describe('files whose entries are all compacted', () => {
     expect((await files.list()).length).toBeLessThan((await before.list()).length);
     const { store } = await open(files, 2, state);
     expect(store.node.get('name')).toBe('n1');
-    expect(store.group(1).log.firstIndex()).toBe(26);
-    expect(store.group(1).log.entries(26, 31, Infinity)).toHaveLength(5);
+    expect(store.log.firstIndex()).toBe(26);
+    expect(store.log.entries(26, 31, Infinity)).toHaveLength(5);
   });
 
   test('may be back after a power failure, in part', async () => {
@@ -185,8 +185,8 @@ describe('files whose entries are all compacted', () => {
       const copy = files.copy(land);
       copy.restore(before, new Set(gone.map((name) => name!.number)));
       const { store } = await open(copy, 2, state.copy());
-      expect(store.group(1).log.firstIndex()).toBe(26);
-      expect(store.group(1).log.entries(26, 31, Infinity)).toHaveLength(5);
+      expect(store.log.firstIndex()).toBe(26);
+      expect(store.log.entries(26, 31, Infinity)).toHaveLength(5);
       await commit(store);
       store.node.set('name', 'n2');
       await commit(store);
@@ -199,7 +199,7 @@ describe('files whose entries are all compacted', () => {
 test('files stay few while small records change and few entries are left', async () => {
   const files = new MemoryLogFiles(land);
   const { store } = await open(files);
-  store.group(1).log.append([entry(1, 1, Buffer.from('kept'))]);
+  store.log.append([entry(1, 1, Buffer.from('kept'))]);
   for (let i = 0; i < 200; i++) {
     store.node.set('members', `${i} ${'x'.repeat(2000)}`);
     await commit(store);
@@ -207,14 +207,14 @@ test('files stay few while small records change and few entries are left', async
   expect((await files.list()).length).toBeLessThanOrEqual(4);
   await store.close();
   const again = await open(files);
-  expect(text(again.store.group(1).log.entries(1, 2, Infinity)[0]?.data)).toBe('kept');
+  expect(text(again.store.log.entries(1, 2, Infinity)[0]?.data)).toBe('kept');
   expect(again.store.node.get('members')).toMatch(/^199 /u);
 });
 
 test('a batch fails if the new file cannot repeat an old entry', async () => {
   const files = new MemoryLogFiles(land);
   const { store } = await open(files);
-  store.group(1).log.append([entry(1, 1)]);
+  store.log.append([entry(1, 1)]);
   await commit(store);
   files.read = () => {
     throw new Error('EIO');
@@ -235,12 +235,12 @@ test('a batch costs one write, of little more than its entries', async () => {
     land(write);
   });
   const { store } = await open(files);
-  store.group(1).log.append(entries(1, 1, 1));
+  store.log.append(entries(1, 1, 1));
   await commit(store);
   writes = 0;
   const before = store.stats().bytesWritten;
   for (let i = 2; i <= 11; i++) {
-    store.group(1).log.append([entry(i, 1, Buffer.alloc(300))]);
+    store.log.append([entry(i, 1, Buffer.alloc(300))]);
     await commit(store);
   }
   expect(writes).toBe(10);

@@ -19,13 +19,12 @@ beforeEach(async () => {
   await makeFirstFormat(directory);
   const store = await openLevelStore({ directory });
   store.node.set('name', 'n1');
-  const group = store.group(1);
-  for (let from = 1; from <= 1500; from += 3) group.log.append(entries(from, from + 2, from < 900 ? 1 : 2));
-  group.log.setHardState({ term: 3, vote: 'n2', commit: 1400 });
-  group.state.put(bytes('key'), bytes('value'));
-  applyTo(group, 1400, 2);
+  for (let from = 1; from <= 1500; from += 3) store.log.append(entries(from, from + 2, from < 900 ? 1 : 2));
+  store.log.setHardState({ term: 3, vote: 'n2', commit: 1400 });
+  store.state.put(bytes('key'), bytes('value'));
+  applyTo(store, 1400, 2);
   await commit(store);
-  group.log.compact(200);
+  store.log.compact(200);
   await commit(store);
   await store.close();
 });
@@ -43,7 +42,7 @@ function format(): Promise<string> {
 }
 
 async function checkContent(store: Store): Promise<void> {
-  const { log, state } = store.group(1);
+  const { log, state } = store;
   expect(store.node.get('name')).toBe('n1');
   expect([log.firstIndex(), log.lastIndex(), log.term(899), log.term(901)]).toEqual([201, 1500, 1, 2]);
   expect(log.hardState).toEqual({ term: 3, vote: 'n2', commit: 1400 });
@@ -63,7 +62,7 @@ async function open(): Promise<Store> {
 test('a directory of the first release keeps its format until the node allows the move', async () => {
   for (let start = 0; start < 2; start++) {
     const store = await open();
-    expect(store.group(1).state.isApart).toBe(false);
+    expect(store.state.isApart).toBe(false);
     await store.close();
     expect(await format()).toContain('"format":2');
   }
@@ -73,7 +72,7 @@ test('the next start moves the log, and leaves none of it in LevelDB', async () 
   await allow();
   for (let start = 0; start < 2; start++) {
     const store = await open();
-    expect(store.group(1).state.isApart).toBe(true);
+    expect(store.state.isApart).toBe(true);
     await store.close();
     expect(await format()).toContain('"format":3');
   }
@@ -98,7 +97,7 @@ describe('a move that was interrupted', () => {
     await cp(join(root, 'before', 'db'), join(directory, 'db'), { recursive: true });
     await writeFile(join(directory, 'kvorum.json'), JSON.stringify({ kvorum: 'data', format: marked, state: 'ready' }));
     const store = await open();
-    expect(store.group(1).state.isApart).toBe(true);
+    expect(store.state.isApart).toBe(true);
     await store.close();
     await (await open()).close();
   });

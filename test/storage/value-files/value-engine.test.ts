@@ -16,7 +16,7 @@ const STATE = { from: kindKey(KIND.state), to: kindKey(KIND.state + 1) };
 
 type Content = ReadonlyMap<number, string>;
 
-const keyOf = (key: number): Uint8Array => stateKey(1, 1, Uint8Array.of(key));
+const keyOf = (key: number): Uint8Array => stateKey(1, Uint8Array.of(key));
 
 async function contentOf(iterator: EngineIterator): Promise<Content> {
   const content = new Map<number, string>();

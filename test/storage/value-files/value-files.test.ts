@@ -29,20 +29,19 @@ async function restart(): Promise<void> {
 }
 
 async function write(appended: readonly number[], erased: readonly number[] = []): Promise<void> {
-  const group = store.group(1);
-  const index = group.log.lastIndex() + 1;
-  group.log.append([entry(index, 1)]);
+  const index = store.log.lastIndex() + 1;
+  store.log.append([entry(index, 1)]);
   await commit(store);
-  for (const number of appended) group.state.append(keyOf(number), valueOf(number));
-  for (const number of erased) group.state.erase(keyOf(number));
-  applyTo(group, index, 1);
+  for (const number of appended) store.state.append(keyOf(number), valueOf(number));
+  for (const number of erased) store.state.erase(keyOf(number));
+  applyTo(store, index, 1);
   await commit(store);
 }
 
 /** Returns the numbers of the records that a start finds with their right values. */
 async function scan(): Promise<number[]> {
   const found: number[] = [];
-  await store.group(1).state.scan(
+  await store.state.scan(
     ({ key, value }) => {
       const number = Number(Buffer.from(key).toString().slice(1));
       found.push(valueOf(number).equals(value) ? number : NaN);
@@ -74,7 +73,7 @@ test('an idle store frees the files that are mostly garbage, and a snapshot stil
   store = await openLevelStore({ directory });
   const all = numbers(100);
   for (let from = 0; from < all.length; from += 4) await write(all.slice(from, from + 4));
-  const snapshot = store.group(1).state.openSnapshot();
+  const snapshot = store.state.openSnapshot();
   const isKept = (number: number): boolean => number % 10 === 0;
   await write(
     [],
@@ -108,7 +107,7 @@ describe('a damaged value file', () => {
     bytes[at]! ^= 1;
     writeFileSync(path, bytes);
 
-    expect(() => store.group(1).state.get(keyOf(0))).toThrow(corrupt('fails its checksum'));
+    expect(() => store.state.get(keyOf(0))).toThrow(corrupt('fails its checksum'));
     const damage: (string | null)[] = [];
     for await (const part of store.checkFiles!()) damage.push(part.damage);
     expect(damage.filter(Boolean)).toEqual([expect.stringContaining('00000001.val is damaged at offset 0')]);

@@ -46,7 +46,6 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
     options: { ...DEFAULT_OPTIONS, id, bootEpoch: 1, maxUncommittedBytes: 10, maxInflightMessages: 2 },
     status: {
       id,
-      group: 1,
       term,
       vote,
       role: 'follower',
@@ -117,7 +116,7 @@ function complaints(steps: readonly (WorldEvent | NodeView)[], inWorld?: World):
 const sent = (node: NodeView, message: Without<Message, 'group'>): WorldEvent => ({
   type: 'sent',
   node,
-  message: { group: 1, ...message },
+  message: { ...message },
 });
 const append = (from: NodeId, more: Partial<Append> = {}): Omit<Append, 'group'> => ({
   type: 'Append',

@@ -13,7 +13,6 @@ import type { Packet } from './host.ts';
 export type HostOptions = Omit<RaftOptions, 'bootEpoch' | 'id'>;
 
 export const DEFAULT_OPTIONS: HostOptions = {
-  group: 1,
   electionTicks: 10,
   heartbeatTicks: 2,
   maxAppendBytes: 1024 * 1024,

@@ -375,7 +375,6 @@ export class Host implements NodeView {
     this.#received.set(packet.meta.index, packet.state);
     this.step({
       type: 'InstallSnapshot',
-      group: this.#base.group,
       from: packet.from,
       to: this.id,
       term: packet.term,

@@ -20,7 +20,7 @@ export interface SoloOptions {
 
 export type Without<T, K extends PropertyKey> = T extends unknown ? Omit<T, K> : never;
 /** A message to the core without its constant fields. */
-export type Said = Without<Message, 'group' | 'to'>;
+export type Said = Without<Message, 'to'>;
 
 export function entry(index: number, term: number, text = `t${term}i${index}`): Entry {
   return { index, term, kind: 'command', data: new TextEncoder().encode(text) };
@@ -70,7 +70,7 @@ export class Solo {
   }
 
   step(said: Said): void {
-    this.host.step({ ...said, group: 1, to: this.id });
+    this.host.step({ ...said, to: this.id });
     this.settle();
   }
 

@@ -6,14 +6,14 @@ import { encodeAnswers, type Answer, type ProposeFrame, type ResultFrame } from 
 import { outcomeUnknown } from '../proposals.ts';
 
 export class ForwardedAnswers {
-  readonly #head: Pick<ResultFrame, 'group' | 'bootEpoch' | 'request'>;
+  readonly #head: Pick<ResultFrame, 'bootEpoch' | 'request'>;
   readonly #send: (parts: readonly Uint8Array[]) => boolean;
   #open: number;
   /** Unsent answers. Each run is for commands in a row, from position `first` on. */
   readonly #runs: { readonly first: number; readonly answers: Answer[] }[] = [];
 
-  constructor({ group, bootEpoch, request, commands }: ProposeFrame, send: (parts: readonly Uint8Array[]) => boolean) {
-    this.#head = { group, bootEpoch, request };
+  constructor({ bootEpoch, request, commands }: ProposeFrame, send: (parts: readonly Uint8Array[]) => boolean) {
+    this.#head = { bootEpoch, request };
     this.#open = commands.length;
     this.#send = send;
   }

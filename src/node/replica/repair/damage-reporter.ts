@@ -7,7 +7,7 @@ import { claimedOwner, nameOfRecord } from '../../../machine/record-name.ts';
 import { valueReadsOf } from '../../../machine/value-reads.ts';
 import { RecordDamage } from '../../../storage/record.ts';
 import { isShortage } from '../../../storage/shortage.ts';
-import type { GroupStore } from '../../../storage/types.ts';
+import type { ReplicaStore } from '../../../storage/types.ts';
 import { emptyMachine, loadMachine, type LoadOptions } from '../load-machine.ts';
 import type { ReplicaOptions } from '../replica-options.ts';
 import type { StateTrust } from './state-trust.ts';
@@ -19,7 +19,7 @@ export class DamageReporter {
    * misses records for a good reason: the state under it has changed.
    */
   current: () => Machine | null = () => null;
-  readonly #store: GroupStore;
+  readonly #store: ReplicaStore;
   readonly #trust: StateTrust;
   readonly #options: LoadOptions;
   #lastError: Error | null = null;

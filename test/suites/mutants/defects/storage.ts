@@ -229,8 +229,8 @@ export const storage = inArea('storage', [
     name: 'state-apart-not-synced',
     file: 'src/storage/store.ts',
     about: 'The log forgets an entry only when the state that contains it is on disk.',
-    find: 'makePart(state, ofState.link, true)',
-    replace: 'makePart(state, ofState.link, false)',
+    find: 'makePart(engine, ofState.link, true)',
+    replace: 'makePart(engine, ofState.link, false)',
     also: [
       {
         file: 'src/storage/store.ts',

@@ -51,8 +51,8 @@ export const transport = inArea('transport', [
     name: 'old-copy-admitted',
     file: MEMBERS,
     about: 'An old copy of a disk lacks acknowledged entries.',
-    find: 'if (last < index) return { group, last, index };',
-    replace: 'if (last < 0) return { group, last, index };',
+    find: 'last < index ? { last, index }',
+    replace: 'last < 0 ? { last, index }',
   },
   {
     name: 'earlier-boot-admitted',

@@ -10,7 +10,6 @@ import type { Flow, RunDescription, Service, ServiceOptions } from '../../../../
 import { originOfFile } from '../../../../../src/node/backup/backup-check.ts';
 import { createClusterFrom } from '../../../../../src/node/backup/new-cluster.ts';
 import type { NewClusterOptions } from '../../../../../src/node/backup/new-cluster.ts';
-import { GROUP } from '../../../../../src/node/backup/restore.ts';
 import { MemoryDisk, openMemoryStore } from '../../../../../src/storage/memory/memory-store.ts';
 import { SnapshotReader } from '../../../../../src/storage/snapshot-file/snapshot-reader.ts';
 import { simCluster } from '../../../../../src/testing/index.ts';
@@ -124,7 +123,6 @@ export class WalletWorld {
     const write = async (disk: MemoryDisk): Promise<void> => {
       const store = await openMemoryStore({ disk });
       await createClusterFrom(store, originOfFile(await SnapshotReader.open(Readable.from([file]))), {
-        group: GROUP,
         madeBy,
         name: node.name,
         address: node.address,
