@@ -141,6 +141,7 @@ export class ShardHost {
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,
       onAcquire: (shard) => (isStandby ? () => undefined : inBackground(() => this.#acquire(inService(shard)))),
+      isService: true,
       onClock: (reading) => {
         this.#hooks?.set(reading);
         for (const listener of this.#onRenewal) listener();

@@ -68,7 +68,6 @@ describe('the fields of a refusal reach the caller', () => {
       cause: { details: { permits: 3 } },
     });
     expect(await failureOf(client.shards('moved').join({ shards: 64 }))).toMatchObject({
-      message: expect.stringContaining('keep the space') as string,
       details: { shards: 16 },
     });
   });

@@ -22,8 +22,6 @@ interface DrainingShard {
   readonly drainedPart: number;
   /** Whether the drain may wait for the handler of a request until its deadline. */
   readonly hasHandlers: boolean;
-  /** Whether requests of `forward` are admitted now. */
-  admits(): boolean;
 }
 
 const hooks = builtin('node:async_hooks');
@@ -74,14 +72,6 @@ export function isCallOf(shard: DrainingShard): boolean {
 /** Whether a route of `client` that has waited `waitedMs` for a draining shard should give up. */
 export function blocksDrain(client: object, waitedMs: number): boolean {
   return waitedMs >= MIN_WAIT_MS && shardsOfCaller(client).some(({ drainedPart }) => drainedPart >= GIVE_UP_PART);
-}
-
-/**
- * Whether the caller may belong to a drain that keeps new requests waiting. Its route must then not
- * call a draining owner, because it could not give up while that owner holds the request.
- */
-export function isInClosedDrain(client: object): boolean {
-  return shardsOfCaller(client).some((shard) => shard.drainedPart > 0 && !shard.admits());
 }
 
 /** Returns the shards whose drain may wait for the caller. */

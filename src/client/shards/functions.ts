@@ -21,7 +21,7 @@ export function functionsOf(
     throw invalid('onAcquire', 'absent if worker is given');
   }
   // The kit has no entities, and each context slows all promises of the process down.
-  const isTraced = options.onClock === undefined && (options.onAcquire ?? worker) !== undefined;
+  const isTraced = options.isService !== true && (options.onAcquire ?? worker) !== undefined;
   const within = <T>(shard: Shard, work: () => T): T => (isTraced ? asWorkOn(shard, work) : work());
   if (worker !== undefined) {
     checkFunction('worker', worker);

@@ -10,7 +10,7 @@ import { messageOf } from '../../errors.ts';
 import { checkNames } from '../calls/unknown-options.ts';
 import { FETCH_CHECKER, startCheck, type RunningCheck } from '../services/check.ts';
 import { invalid, type ShardCheck } from './options.ts';
-import { isDraining, type Shard } from './shard.ts';
+import type { Shard } from './shard.ts';
 
 const KINDS = ['run', 'http', 'tcp'];
 /** Shortest time for which a failure must last before the instance withdraws. */
@@ -96,14 +96,14 @@ export class InstanceHealth {
   }
 
   worked(shard: Shard): void {
-    if (isDraining(shard)) return;
+    if (shard.draining.aborted) return;
     this.#results.set(shard, 'works');
     if (this.#exchangedAt !== null) for (const [number, at] of this.#givenUp) this.#excused.set(number, at);
     this.reset();
   }
 
   failed(shard: Shard, error: unknown): void {
-    if (isDraining(shard)) return;
+    if (shard.draining.aborted) return;
     const now = this.#environment.now();
     const { firstAt, hasWorked } = this.#errorsOf(shard) ?? { firstAt: now, hasWorked: this.#results.has(shard) };
     this.#results.set(shard, { firstAt, hasWorked, lastAt: now, reason: messageOf(error) });
@@ -116,7 +116,7 @@ export class InstanceHealth {
    * shards: just enough for `failure` to decide by those that balancing gives it in exchange.
    */
   giveUp(shard: Shard): void {
-    if (this.isRecorded || isDraining(shard)) return;
+    if (this.isRecorded || shard.draining.aborted) return;
     const now = this.#environment.now();
     if (!this.#givenUp.has(shard.number)) this.#givenUp.set(shard.number, now);
     shard.release();

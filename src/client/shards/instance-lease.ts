@@ -65,8 +65,6 @@ export class InstanceLease {
   #isHeldBack = false;
   /** Newest version whose changes have been processed. */
   #version: number;
-  /** Versions beyond which no sync acknowledges, the oldest first. */
-  readonly #postponements = new Set<{ readonly version: number }>();
   /** Token by shard, until the cluster has acknowledged the release. */
   readonly #releases = new Map<number, number>();
   /** True while a sync runs in addition to the regular renewal. */
@@ -160,19 +158,6 @@ export class InstanceLease {
     // Not before: a sync may take the version at any time from now on.
     this.#version = holding.version;
     if (hasNews) this.#syncWithin(ACKNOWLEDGE_AFTER_MS);
-  }
-
-  /**
-   * Acknowledges no version that is yet to be processed, until the returned function is called.
-   * That must happen within the drain timeout, or the cluster takes the instance for unresponsive.
-   */
-  postponeAcknowledgement(): () => void {
-    const postponement = { version: this.#version };
-    this.#postponements.add(postponement);
-    return () => {
-      this.#postponements.delete(postponement);
-      this.#syncWithin(ACKNOWLEDGE_AFTER_MS);
-    };
   }
 
   /** Releases of one turn share one sync. */
@@ -273,10 +258,9 @@ export class InstanceLease {
     const isLeaving = this.#isLeaving;
     const released = this.#isHeldBack ? [] : this.#someReleases();
     const loads = this.#options.takeLoads();
-    const [postponement] = this.#postponements;
     const request = {
       ...this.#instance,
-      seenVersion: postponement?.version ?? this.#version,
+      seenVersion: this.#version,
       released,
       ...(isLeaving && { leaving: true }),
       ...(loads !== null && { loads }),

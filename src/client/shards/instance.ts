@@ -15,10 +15,9 @@ import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import type { Entities, EntityOptions } from '../updates/entity-types.ts';
 import { InstanceEntities } from '../updates/instance-entities.ts';
 import { AcquireGate } from './acquire-gate.ts';
-import { adaptiveDrains } from './drain/adaptive/adaptive-policy.ts';
 import { admissionNotice } from './drain/admission-notice.ts';
 import type { AdmittedRequest } from './drain/admissions.ts';
-import { plainDrains, type DrainPolicy } from './drain/drain-policy.ts';
+import type { StreamLimits } from './drain/stream-wait.ts';
 import { admittingShards, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
 import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
@@ -108,9 +107,10 @@ export interface ShardInstance extends AsyncDisposable {
    *
    * Its own errors are JSON with `code` and `outcome`. These had no effect: 400 for a missing key,
    * 413 for a body of more than 8 MiB, and 503 if no owner is reached within the `timeout` of the
-   * client, or 128 MiB are buffered. These may have had one: 502 if the connection breaks, and 504
-   * if the owner loses its lease, or is silent for a minute before its answer. They have the
-   * headers that `response` had before the call, such as those of CORS.
+   * client, or 128 MiB are buffered. If the shard is draining, the request waits for up to the
+   * drain timeout longer. These may have had an effect: 502 if the connection breaks, and 504 if
+   * the owner loses its lease, or is silent for a minute before its answer. They have the headers
+   * that `response` had before the call, such as those of CORS.
    *
    * @example
    * async function onRequest(request, reply) {
@@ -126,9 +126,7 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
-   * cluster cannot be reached. Without the option `waitForStreams`, work that begins while a drain
-   * waits for a stream or admits requests has that time from its own start. May be repeated. Locks
-   * on the lease drain first, as in `Lease.close`.
+   * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
    * the others learn that it has left. It then closes the event streams that it passes on, after
@@ -149,6 +147,8 @@ export interface InstanceOptions extends ShardFunctions {
   readonly isOneAtATime?: boolean;
   readonly forwardSecret?: string | undefined;
   readonly waitForStreamsMs?: number | undefined;
+  /** The instance belongs to a service of the kit. */
+  readonly isService: boolean;
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
@@ -178,7 +178,6 @@ export class InstanceHandle implements ShardInstance {
   readonly #trials: TrialShards;
   readonly #clash: SpaceClash;
   readonly #turns: KeyTurns | null;
-  readonly #drains: DrainPolicy;
   #entities: InstanceEntities | null = null;
   #hasWarnedOfEntities = false;
   #forwarder: Forwarder | null = null;
@@ -220,14 +219,9 @@ export class InstanceHandle implements ShardInstance {
         if (trialLease !== this.lease) this.#shards.get(shard)?.release();
       },
     });
-    // Only the kit asks for the clock.
-    this.#clash = new SpaceClash(context, this, options.onClock !== undefined);
+    this.#clash = new SpaceClash(context, this, options.isService);
     const { environment, options: client } = context.caller;
     this.#turns = options.isOneAtATime === true ? new KeyTurns(environment, client.timeoutMs) : null;
-    this.#drains =
-      options.waitForStreamsMs === undefined
-        ? adaptiveDrains(environment, client.timeoutMs, this.#feed.drainingOwners)
-        : plainDrains(environment, options.waitForStreamsMs);
     this.#unsubscribe = this.#feed.subscribe(() => this.#follow());
     context.trackWorker(this);
   }
@@ -287,12 +281,10 @@ export class InstanceHandle implements ShardInstance {
       space: this.#feed.space,
       secret: this.#options.forwardSecret,
       lease: () => this.lease,
-      drains: this.#drains,
-      drainTimeoutMs: () => this.#lease?.drainTimeoutMs ?? 0,
+      limits: () => this.#streamLimits(this.#lease?.drainTimeoutMs ?? 0),
       admit: (own, admitted) => this.#admit(own, admitted),
       refusalOf: (other) => this.#notOwner(shardOfKey(other, this.#shardCount)),
     });
-    this.#feed.drainingOwners.usesForward = true;
     return this.#forwarder.forward(key, request, response);
   }
 
@@ -321,7 +313,7 @@ export class InstanceHandle implements ShardInstance {
       // No shard drains: the lease ends with all ownerships, and the next owners wait for that.
       await this.#lease?.revoke('the instance was abandoned');
     } finally {
-      this.#forwarder?.closeStreams(0, 0);
+      this.#forwarder?.closeStreams(-Infinity);
       this.#forget();
     }
   }
@@ -340,13 +332,11 @@ export class InstanceHandle implements ShardInstance {
       onError,
       space: request.space,
       scope: this.#context.scope,
-      drainTimeoutMs: answer.drainTimeoutMs,
-      drains: this.#drains,
+      ...this.#streamLimits(answer.drainTimeoutMs),
       onDrain: () => announce?.(),
       meter: this.#meter,
       gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,
-      postponeTimer: () => lease.postponeAcknowledgement(),
       release: (ownership) => lease.release(ownership),
       giveUp: (shard) => health.giveUp(shard),
     };
@@ -359,13 +349,18 @@ export class InstanceHandle implements ShardInstance {
       takeLoads: () => this.#meter.take(),
       onEnd: () => this.#leaseEnded(lease),
     });
-    // No sender calls the draining owner of a service of the kit, which alone asks for the clock.
-    const hasSenders = request.address !== undefined && this.#options.onClock === undefined;
+    // No sender calls the draining owner of a service of the kit.
+    const hasSenders = request.address !== undefined && !this.#options.isService;
     const announce = hasSenders ? admissionNotice(this.#context, request.space, lease, this.#shards) : null;
     this.#lease = lease;
     this.#shardCount = answer.shards;
     if (this.signal.aborted) await lease.revoke('the instance was closed');
     else this.#follow();
+  }
+
+  #streamLimits(drainTimeoutMs: number): StreamLimits {
+    const { timeoutMs } = this.#context.caller.options;
+    return { waitForStreamsMs: this.#options.waitForStreamsMs, timeoutMs, drainTimeoutMs };
   }
 
   /**
@@ -450,7 +445,7 @@ export class InstanceHandle implements ShardInstance {
     const shard = shardOfKey(key, this.#shardCount);
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
-    if (ownership?.admitsRequest(request) !== true) return false;
+    if (ownership?.isOpen !== true) return false;
     ownership.admit(request, admittingShards(this.#context.root));
     return true;
   }
@@ -577,7 +572,7 @@ export class InstanceHandle implements ShardInstance {
       const hasOthers = this.#feed.map?.instances.some((other) => other.lease !== this.lease) === true;
       if (this.#forwarder !== null && hasOthers) await sleep(environment, LINGER_MS);
     } finally {
-      this.#forwarder?.closeStreams(began, lease?.drainTimeoutMs ?? 0);
+      this.#forwarder?.closeStreams(began);
       this.#forget();
     }
   }
@@ -596,8 +591,6 @@ export class InstanceHandle implements ShardInstance {
   async #awaitLeaving(lease: InstanceLease | null, isLeaving: boolean): Promise<void> {
     const { environment } = this.#context.caller;
     await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.ended());
-    // Work that has begun late in a drain has its own timeout.
-    await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.released());
     if (isLeaving && lease !== null && (await lease.mayEnd)) await within(environment, lease.ttlMs, lease.ended);
   }
 

@@ -8,7 +8,6 @@ import { KvorumError } from '../../errors.ts';
 import type { Closable, ClientContext } from '../client-context.ts';
 import { awaitsToken } from '../calls/late-token.ts';
 import { DEFAULT_IDLE_MS, follow } from '../calls/subscription.ts';
-import { DrainingOwners } from './drain/adaptive/draining-owners.ts';
 import { LocalMap, type Holding } from './local-map.ts';
 import type { ShardInstanceInfo, ShardMap, ShardUpdate } from './messages.ts';
 
@@ -34,7 +33,6 @@ const FEEDS = new WeakMap<ClientContext, Map<string, MapFeed>>();
 
 export class MapFeed implements Closable {
   readonly space: string;
-  readonly drainingOwners: DrainingOwners;
   readonly #context: ClientContext;
   readonly #copy = new LocalMap();
   readonly #ended = new AbortController();
@@ -50,7 +48,6 @@ export class MapFeed implements Closable {
   private constructor(context: ClientContext, space: string) {
     this.#context = context;
     this.space = space;
-    this.drainingOwners = new DrainingOwners(context, this);
   }
 
   static of(context: ClientContext, space: string): MapFeed {
@@ -118,19 +115,13 @@ export class MapFeed implements Closable {
     return this.#error ?? new KvorumError('ERR_TIMEOUT', `no shard map of ${JSON.stringify(this.space)} has arrived`);
   }
 
-  /** Reads the newest map. */
-  async read(): Promise<void> {
-    const map = await this.#context.caller.run('read', { signal: this.#ended.signal }, (transport, attempt) =>
-      transport.shardsGet(this.space, attempt),
-    );
-    this.#apply({ ...map, since: null, left: [] });
-  }
-
   /** Reads the newest map in the background: the node behind the stream may lag. */
   refresh(): void {
     if (this.#isRefreshing) return;
     this.#isRefreshing = true;
-    this.read()
+    this.#context.caller
+      .run('read', { signal: this.#ended.signal }, (transport, attempt) => transport.shardsGet(this.space, attempt))
+      .then((map) => this.#apply({ ...map, since: null, left: [] }))
       .catch((error: unknown) => {
         // Waiting calls continue: the stream may still deliver the map.
         this.#error = asKvorumError(error);

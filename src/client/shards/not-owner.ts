@@ -68,13 +68,7 @@ function numberOf(digits: string | null): number | null {
 export function hintIn(carrier: unknown): OwnerHint | null {
   if (typeof carrier !== 'object' || carrier === null || !('headers' in carrier)) return null;
   const header = headerOf(carrier.headers, OWNER_HEADER.toLowerCase());
-  return header === null || isAdmitted(carrier) ? null : parseOwnerHeader(header);
-}
-
-/** Whether a response comes from a handler behind `forward`. */
-export function isAdmitted(response: unknown): boolean {
-  if (typeof response !== 'object' || response === null || !('headers' in response)) return false;
-  return headerOf(response.headers, ADMITTED_HEADER) !== null;
+  return header === null || headerOf(carrier.headers, ADMITTED_HEADER) !== null ? null : parseOwnerHeader(header);
 }
 
 /** `headers` is a Headers object, or a plain object as node:http, undici and got have it. */

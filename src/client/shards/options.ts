@@ -64,12 +64,12 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   readonly drainTimeout?: Duration | undefined;
   /**
    * Longest time for which a handoff waits for the open event streams and WebSockets of `forward`,
-   * before it closes them. Give 0 if your streams are subscriptions, or the time of your longest
-   * streamed answer. The wait is part of `drainTimeout`. New requests wait for the next owner
-   * meanwhile, so keep it well below the `timeout` of their clients.
+   * before it closes them. Give the time of your longest streamed response, or 0 if all your
+   * streams are subscriptions. The wait is part of `drainTimeout`. New requests wait for the next
+   * owner meanwhile, so keep it well below the `timeout` of clients that use `route`.
    *
-   * Default: the instance guesses from earlier streams how long to wait. It may serve new requests
-   * meanwhile, each with a `drainTimeout` of its own.
+   * Default: 0 for a WebSocket and the stream of a GET, and half of the client's `timeout` for
+   * other streams. If `onAcquire` has returned a function, at most half of `drainTimeout`.
    */
   readonly waitForStreams?: Duration | undefined;
   /** Number of shards of a new space: a power of two from 16 to 16,384. Default 256. */
@@ -98,6 +98,8 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
    * between two instances that have it. Default: the owner sees the first instance as a proxy.
    */
   readonly forwardSecret?: string | undefined;
+  /** @internal The instance belongs to a service of the kit. */
+  readonly isService?: boolean | undefined;
   /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }

@@ -24,7 +24,7 @@ export class OwnedShards {
 
   /** Ownerships that accept calls, in the order of their shards. */
   get open(): readonly Ownership[] {
-    return [...this.#ownerships.values()].filter(({ isListed }) => isListed).toSorted((a, b) => a.number - b.number);
+    return [...this.#ownerships.values()].filter(({ isOpen }) => isOpen).toSorted((a, b) => a.number - b.number);
   }
 
   /** Ownerships that do not drain, also those that are being acquired. */
@@ -32,9 +32,9 @@ export class OwnedShards {
     return [...this.#ownerships.values()].filter(({ isDraining }) => !isDraining);
   }
 
-  /** Ownerships that drain, and are not released yet. */
-  get draining(): readonly Ownership[] {
-    return [...this.#ownerships.values()].filter(({ isDraining, isHeld }) => isDraining && isHeld);
+  /** Whether a shard drains, and is not released yet. */
+  get hasDrains(): boolean {
+    return this.#ownerships.values().some(({ isDraining, isHeld }) => isDraining && isHeld);
   }
 
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
@@ -92,11 +92,6 @@ export class OwnedShards {
 
   lose(reason: string): void {
     for (const ownership of this.#ownerships.values()) ownership.lose(reason);
-  }
-
-  /** Resolves when each ownership is released or lost. Its functions may still run. */
-  async released(): Promise<void> {
-    await Promise.all([...this.#ownerships.values()].map(({ released }) => released));
   }
 
   /** Resolves when no function of any ownership runs any more. */

@@ -18,13 +18,13 @@ import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
 import { Admissions, type AdmissionOptions, type AdmittedRequest } from './drain/admissions.ts';
-import type { DrainPolicy, DrainRules } from './drain/drain-policy.ts';
+import { streamWaitMs, type StreamLimits } from './drain/stream-wait.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
 import { isStop, MAX_FAILING_MS, type EndOfWork, type Shard, type ShardFunctions, type ShardStep } from './shard.ts';
 
-export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
+export interface OwnershipOptions extends ShardFunctions, AdmissionOptions, StreamLimits {
   readonly environment: ClientEnvironment;
   readonly space: string;
   /** Prefix of the client. */
@@ -35,13 +35,10 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
   isLeaseAlive(): boolean;
   /** Shared by all ownerships of the instance. */
   readonly gate: AcquireGate;
-  readonly drains: DrainPolicy;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
   /** Called when a drain begins. */
   onDrain(): void;
-  /** Keeps the cluster from starting its drain timer, until the returned function is called. */
-  postponeTimer(): () => void;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
   release(ownership: ShardOwnership): void;
   /** Called after each error of `onAcquire` once it has failed for long. May release the shard. */
@@ -49,8 +46,6 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions {
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/** Interval at which a drain that has passed its deadline looks whether late work still runs. */
-const OVERTIME_POLL_MS = 20;
 
 export class Ownership implements Shard {
   readonly space: string;
@@ -64,18 +59,17 @@ export class Ownership implements Shard {
   readonly #lost = new AbortController();
   readonly #drainBegan = Promise.withResolvers<void>();
   readonly #acquired = Promise.withResolvers<void>();
-  readonly #released = Promise.withResolvers<void>();
   #isOpen = false;
   /** Thrown by `guard`. */
   #error: KvorumError | null = null;
-  /** Deadline of the work that ran when the drain began. */
+  /** Start and deadline of the drain, as times of `leaseNow`. */
+  #drainedAt = Infinity;
   #deadline = Infinity;
   #cancelDeadline: () => void = () => undefined;
   #isDistrusted = false;
   /** True after `release`: the owner itself wants to stop. */
   #isUnwanted = false;
   #hasUsersEnd = false;
-  readonly #rules: DrainRules;
   readonly #admissions: Admissions;
   #calls = 0;
   #onIdle: (() => void) | null = null;
@@ -83,16 +77,7 @@ export class Ownership implements Shard {
   /** `earlier`: end of the previous ownership of the shard in this instance, null for none. */
   constructor(options: OwnershipOptions, { shard, token }: ShardOwnership, earlier: Promise<void> | null) {
     this.#options = options;
-    this.#rules = options.drains.rulesFor({
-      number: shard,
-      token,
-      drainTimeoutMs: options.drainTimeoutMs,
-      hasRequests: () => this.hasRequests,
-      hasUsersEnd: () => this.#hasUsersEnd,
-      isGivingUp: () => this.#isUnwanted || this.#isDistrusted,
-      postponeTimer: () => options.postponeTimer(),
-    });
-    this.#admissions = new Admissions(options, this.#rules);
+    this.#admissions = new Admissions(options, (method) => this.#awaitsStream(method));
     this.space = options.space;
     this.scope = options.scope;
     this.number = shard;
@@ -101,7 +86,6 @@ export class Ownership implements Shard {
   }
 
   get draining(): AbortSignal {
-    this.#options.drains.onWatched();
     return this.#draining.signal;
   }
 
@@ -128,15 +112,10 @@ export class Ownership implements Shard {
     this.#options.meter.count(this.number, checkUnits(units));
   }
 
-  /** True while calls are accepted. */
+  /** True while new calls and requests are accepted. */
   get isOpen(): boolean {
     this.#checkDeadline();
     return this.#isOpen;
-  }
-
-  /** Like `isOpen`, but also while a handler runs that the drain has admitted. */
-  get isListed(): boolean {
-    return this.isOpen || this.#rules.hasLate;
   }
 
   /** Like `isOpen`, but also during a drain that waits for an admitted request. */
@@ -170,25 +149,10 @@ export class Ownership implements Shard {
     return this.#admissions.hasHandlers;
   }
 
-  /** Whether the drain may admit a further request. */
-  get isAdmitting(): boolean {
-    return this.#rules.isAdmitting;
-  }
-
-  /** Whether a request with this method, or with every method, is admitted now. */
-  admits(method?: string): boolean {
-    return this.isOpen || this.#rules.admits(method);
-  }
-
-  /** Like `admits`. A drain admits no stream, which it would have to cut off or to wait for. */
-  admitsRequest({ method, asksForStream }: AdmittedRequest): boolean {
-    return asksForStream ? this.isOpen : this.admits(method);
-  }
-
-  /** Makes a drain wait for the handler of a request. Only while `admits` is true. */
+  /** Makes a drain wait for the handler of a request. Only while `isOpen`. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
     request.ended.throwIfAborted();
-    const end = this.#beginWork(request);
+    const end = this.#beginWork();
     admitting.add(this);
     this.#admissions.add(request, () => {
       if (!this.#admissions.isAwaited) admitting.delete(this);
@@ -201,11 +165,6 @@ export class Ownership implements Shard {
     return this.#acquired.promise;
   }
 
-  /** Resolves when `isHeld` becomes false. */
-  get released(): Promise<void> {
-    return this.#released.promise;
-  }
-
   /** True until the cluster is informed that the work on the shard has stopped. */
   get isHeld(): boolean {
     return this.#error === null;
@@ -213,7 +172,7 @@ export class Ownership implements Shard {
 
   /** Runs `call`, which a drain waits for. Only while `isServing`. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
-    const end = this.#beginWork(null);
+    const end = this.#beginWork();
     this.#options.meter.count(this.number, 1);
     try {
       return await call(this);
@@ -228,10 +187,10 @@ export class Ownership implements Shard {
   drain(): void {
     if (this.#draining.signal.aborted) return;
     const { environment, drainTimeoutMs } = this.#options;
-    this.#deadline = leaseNow(environment) + safePart(drainTimeoutMs);
-    this.#rules.begin(this.#deadline);
+    this.#drainedAt = leaseNow(environment);
+    this.#deadline = this.#drainedAt + safePart(drainTimeoutMs);
     this.#options.onDrain();
-    this.#checkDeadlineAt(this.#deadline);
+    this.#cancelDeadline = runAt(environment, this.#deadline, () => this.#checkDeadline());
     this.#stopWork();
   }
 
@@ -240,7 +199,6 @@ export class Ownership implements Shard {
     if (this.#error !== null) return;
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
     this.#cancelDeadline();
-    this.#released.resolve();
     this.#isOpen = false;
     this.#admissions.lose();
     // First, so that a listener of `draining` can tell a handoff from a loss.
@@ -248,14 +206,19 @@ export class Ownership implements Shard {
     this.#stopWork();
   }
 
-  /** Counts a request, or a call (null). Returns the function that ends it. */
-  #beginWork(request: AdmittedRequest | null): () => void {
-    const end = this.#rules.track(request);
+  /** Counts a request or a call. Returns the function that ends it. */
+  #beginWork(): () => void {
     this.#calls++;
     return () => {
-      end();
       if (--this.#calls === 0) this.#onIdle?.();
     };
+  }
+
+  /** An owner that cannot go on, for example after `release`, waits for no stream. */
+  #awaitsStream(method: string): boolean {
+    if (this.#isUnwanted || this.#isDistrusted) return false;
+    const waitMs = streamWaitMs(method, this.#options, this.#hasUsersEnd);
+    return leaseNow(this.#options.environment) < this.#drainedAt + waitMs;
   }
 
   #stopWork(): void {
@@ -266,19 +229,9 @@ export class Ownership implements Shard {
     this.#admissions.drain();
   }
 
-  #checkDeadlineAt(time: number): void {
-    const { environment } = this.#options;
-    this.#cancelDeadline = runAt(environment, time, () => {
-      this.#checkDeadline();
-      if (!this.isHeld) return;
-      this.#checkDeadlineAt(Math.min(this.#rules.overtime(), leaseNow(environment) + OVERTIME_POLL_MS));
-    });
-  }
-
   #checkDeadline(): void {
     if (this.#error !== null) return;
-    const now = leaseNow(this.#options.environment);
-    if (now >= this.#deadline && now >= this.#rules.overtime())
+    if (leaseNow(this.#options.environment) >= this.#deadline)
       this.#release('was not released within its drain timeout');
     else if (!this.#options.isLeaseAlive()) this.lose('was lost with the lease of the instance');
   }

@@ -6,11 +6,11 @@ import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
-import { blocksDrain, isInClosedDrain } from './enclosing-call.ts';
+import { blocksDrain } from './enclosing-call.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';
-import { afterEffect, isAdmitted } from './not-owner.ts';
+import { afterEffect } from './not-owner.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 
 export type LookupOptions = Omit<CallOptions, 'once'>;
@@ -54,8 +54,6 @@ export class Lookup {
   readonly signal: AbortSignal | undefined;
   readonly #context: ClientContext;
   readonly #deadline: number;
-  /** Token of the last draining ownership that this look-up has found by its notice. */
-  #calledToken: number | null = null;
 
   constructor(context: ClientContext, space: string, key: string, options: LookupOptions) {
     const { timeoutMs = context.caller.options.timeoutMs, signal } = runOptions(options);
@@ -83,28 +81,9 @@ export class Lookup {
     throw this.noOwner(cause);
   }
 
-  /**
-   * Like `owner(true)`, but in a long drain also finds the draining owner, if that admits
-   * requests.
-   */
-  async ownerForRequest(cause: unknown): Promise<ShardOwner> {
-    while (this.leftMs > DRAIN_LOOK_MS) {
-      const admitting = this.isDraining ? await this.#admittingOwner() : null;
-      const owner = admitting ?? (await this.until((map) => this.#ownerIn(map, true), DRAIN_LOOK_MS));
-      if (owner !== null) return owner;
-    }
-    return this.owner(true, cause);
-  }
-
-  /**
-   * Like `ownerForRequest` if the instances use `forward`, and otherwise like `owner(true)`. Gives
-   * up if the wait may be a deadlock: see enclosing-call.ts.
-   */
+  /** Like `owner(true)`, but gives up if the wait may be a deadlock: see enclosing-call.ts. */
   async ownerForCall(cause: unknown): Promise<ShardOwner> {
-    const { drainingOwners } = this.feed;
     while (this.leftMs > DRAIN_LOOK_MS) {
-      const own = this.#drainingOwner();
-      if (own !== null && drainingOwners.ownDrainOf(own) !== undefined) return own;
       const { map, space } = this.feed;
       const shard = shardOfKey(this.key, map?.shards ?? 1);
       // The map does not show the drain that `shard.release()` has begun.
@@ -118,9 +97,6 @@ export class Lookup {
       }
       const owner = await this.until((each) => this.#ownerIn(each, true), DRAIN_LOOK_MS);
       if (owner !== null) return owner;
-      if (!drainingOwners.usesForward || isInClosedDrain(this.#context.root)) continue;
-      const draining = await this.#admittingOwner();
-      if (draining !== null) return draining;
     }
     return this.owner(true, cause);
   }
@@ -142,24 +118,8 @@ export class Lookup {
 
   /** Whether the map shows that the shard is being handed off. */
   get isDraining(): boolean {
-    return this.#drainingOwner() !== null;
-  }
-
-  #drainingOwner(): ShardOwner | null {
     const { map } = this.feed;
-    return map === null || this.#ownerIn(map, true) !== null ? null : this.#ownerIn(map, false);
-  }
-
-  async #admittingOwner(): Promise<ShardOwner | null> {
-    const owner = this.#drainingOwner();
-    if (owner === null || owner.address === null || owner.token === this.#calledToken) return null;
-    const admits = await this.feed.drainingOwners.admits(owner);
-    if (admits === false) return null;
-    // The drain may have ended meanwhile.
-    if (this.#drainingOwner()?.token !== owner.token || this.signal?.aborted === true) return null;
-    // An owner without a notice may begin to admit requests at any time.
-    if (admits) this.#calledToken = owner.token;
-    return owner;
+    return map !== null && this.#ownerIn(map, true) === null && this.#ownerIn(map, false) !== null;
   }
 
   noOwner(cause?: unknown): KvorumError {
@@ -203,8 +163,6 @@ export async function routeCall<T>(
 ): Promise<T> {
   checkFunction('call', call);
   const lookup = new Lookup(context, space, key, options);
-  const { drainingOwners } = lookup.feed;
-  drainingOwners.hasRouted = true;
   const { environment } = context.caller;
   const { signal, timeoutMs } = lookup;
   const controller = new AbortController();
@@ -229,11 +187,9 @@ export async function routeCall<T>(
       if (address === null) throw withoutAddress(space, owner.instance);
       const to = { space, shard: owner.shard, address };
       let version = 0;
-      const endOwnCall = drainingOwners.ownDrainOf(owner)?.expectOwnCall();
       try {
         const result = await Promise.race([attempt({ ...owner, address, signal: controller.signal }), aborted.promise]);
         const refusal = refusalInResult(result, to);
-        drainingOwners.usesForward ||= isAdmitted(result);
         if (refusal === null) return result;
         discard(result);
         ({ version } = refusal);
@@ -243,8 +199,6 @@ export async function routeCall<T>(
         if (controller.signal.aborted || (refusal === null && !isNotConnected(error, to))) throw afterEffect(error);
         version = refusal?.version ?? 0;
         cause = error;
-      } finally {
-        endOwnCall?.();
       }
       await nextOwner(lookup, owner, version, backoff.next());
       if (lookup.leftMs < MIN_CALL_MS) throw lookup.noOwner(cause);

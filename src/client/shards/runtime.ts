@@ -23,9 +23,9 @@ export async function joinSpace(
   const health = new InstanceHealth(environment);
   const functions = functionsOf(options, environment, health);
   const request = joinRequest(space, options, environment);
+  const { timeout, signal, waitForStreams, isService = false } = options;
   // A service of the kit warns when it registers its address.
-  if (options.onClock === undefined) warnOfWildcard(space, request.address ?? '');
-  const { timeout, signal, waitForStreams } = options;
+  if (!isService) warnOfWildcard(space, request.address ?? '');
   const run = runOptions({ ...(timeout !== undefined && { timeout }), ...(signal !== undefined && { signal }) });
   const instance = new InstanceHandle(context, {
     request,
@@ -35,6 +35,7 @@ export async function joinSpace(
     isOneAtATime: Boolean(options.oneAtATime),
     forwardSecret: checkForwardSecret(options.forwardSecret),
     waitForStreamsMs: waitForStreams === undefined ? undefined : durationMs('waitForStreams', waitForStreams),
+    isService,
     onClock: options.onClock,
   });
   await instance.join(run);

@@ -11,13 +11,8 @@ export interface Shard {
   readonly number: number;
   /** Fencing token of this ownership: larger than that of every earlier owner of the shard. */
   readonly token: number;
-  /**
-   * Aborts when the owner should finish its work on the shard, and if the ownership is lost. Once
-   * you have read this property, `forward` admits no request for a draining shard of the instance.
-   */
+  /** Aborts when the owner should finish its work on the shard, and if the ownership is lost. */
   readonly draining: AbortSignal;
-  /** @internal `draining.aborted`, without counting as a use of that signal. */
-  readonly isDraining?: boolean;
   /**
    * Aborts when the ownership may have ended, before the next owner can start. Its `reason` is the
    * error that `guard` throws.
@@ -30,8 +25,7 @@ export interface Shard {
   guard(): void;
   /**
    * Starts a handoff. When running calls have ended, the shard is granted with a new token. The
-   * owner's memory may be stale, so this handoff admits no further request of `forward`, and does
-   * not wait for event streams and WebSockets.
+   * owner's memory may be stale, so this handoff does not wait for event streams and WebSockets.
    */
   release(): void;
   /**
@@ -67,13 +61,9 @@ export interface ShardFunctions {
   readonly onError: ReportError;
 }
 
-export function isDraining(shard: Shard): boolean {
-  return shard.isDraining ?? shard.draining.aborted;
-}
-
 /** Returns whether an error is the expected end of a function that was asked to stop. */
 export function isStop(error: unknown, shard: Shard): boolean {
-  if (!isDraining(shard)) return false;
+  if (!shard.draining.aborted) return false;
   const { draining, signal } = shard;
   if (error === draining.reason || (signal.aborted && error === signal.reason)) return true;
   return typeof error === 'object' && error !== null && 'name' in error && error.name === 'AbortError';

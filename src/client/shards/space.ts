@@ -193,6 +193,7 @@ checkCalls(ShardSpace.prototype, {
       oneAtATime: 1,
       forwardSecret: 1,
       waitForStreams: 1,
+      isService: 1,
       onClock: 1,
     },
   ],

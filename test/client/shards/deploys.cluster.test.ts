@@ -13,7 +13,7 @@ import { suiteDirectory } from '../../support/temporary-directory.ts';
 
 const KOA = path.join(import.meta.dirname, '../../../node_modules/.cache/surroundings/node_modules/koa');
 const INSTALLED = { name: 'surroundings', obstacle: existsSync(KOA) ? null : 'run .ci/setup for Koa' };
-/** Requests during a drain, 100 ms apart. Senders may call the old owner after the first second. */
+/** Requests during a drain, 100 ms apart. */
 const REQUESTS = 20;
 
 interface KoaContext {
@@ -39,19 +39,21 @@ beforeAll(async () => {
 afterAll(() => node.close());
 
 interface Deploy {
-  /** The request that holds the drain: a stream makes the old owner admit others. */
+  /** The request that holds the drain. */
   readonly holder: 'report' | 'stream';
-  /** Source of a 503 from SIGTERM on. Only the middleware responds before the handler. */
+  /** Source of a 503 at the owner. Only the middleware responds before the handler. */
   readonly refuser: 'middleware' | 'handler' | 'proxy';
   readonly waitForStreams?: string;
+  /** Of the client. */
+  readonly timeout?: string;
 }
 
 /** Closes the owner under load. Resolves with the status and the handler runs of each request. */
 async function deploy(
-  { holder, refuser, waitForStreams }: Deploy,
+  { holder, refuser, waitForStreams, timeout = '30s' }: Deploy,
   { expect, onTestFinished }: TestContext,
 ): Promise<string[]> {
-  const client = node.client({ timeout: '30s' });
+  const client = node.client({ timeout });
   onTestFinished(() => client.close());
   const space = client.shards(`space-${++spaces}`);
   await space.create({ shards: 16, stabilizationTime: 1, drainTimeout: '1m' });
@@ -104,11 +106,11 @@ async function deploy(
   const held = post(holder);
   await expect.poll(() => runs).toHaveLength(1);
   leaving.state.refuser = refuser;
-  const closed = leaving.instance.close();
-  await expect.poll(() => staying.instance.owned).toHaveLength(15);
+  // A draining owner gets no request, so a 503 after the handler needs an owner that stays.
+  const closed = refuser === 'middleware' ? leaving.instance.close() : null;
+  if (closed !== null) await expect.poll(() => staying.instance.owned).toHaveLength(15);
   const sent: Promise<string>[] = [];
   await expect.poll(() => sent.push(post(`item-${sent.length}`)), { interval: 100, timeout: 30_000 }).toBe(REQUESTS);
-  // An owner that admits requests serves them before its stream ends.
   if (refuser !== 'middleware') await Promise.all(sent);
   goOn.resolve();
   const responses = await Promise.all(sent);
@@ -122,8 +124,14 @@ async function deploy(
 describe.concurrent('a deploy', needs(INSTALLED), () => {
   test.for<Deploy>([
     { holder: 'report', refuser: 'middleware' },
+    { holder: 'stream', refuser: 'middleware' },
     { holder: 'stream', refuser: 'middleware', waitForStreams: '30s' },
   ])('fails no request behind middleware that responds with 503, alongside a $holder', async (plan, context) => {
+    context.expect(await deploy(plan, context)).toEqual(['status 200, runs 1']);
+  });
+
+  test('fails no request if the drain lasts longer than the timeout of the client', async (context) => {
+    const plan = { holder: 'report', refuser: 'middleware', timeout: '1500ms' } as const;
     context.expect(await deploy(plan, context)).toEqual(['status 200, runs 1']);
   });
 

@@ -5,7 +5,7 @@ import { ADMITTED_HEADER } from '../../../src/client/shards/not-owner.ts';
 import * as fc from '../../support/property.ts';
 import { IS_THOROUGH } from '../../support/seed.ts';
 import { sharding } from './fake-cluster.ts';
-import { outcomes, owner, SHARD, TIMEOUT_MS, type Outcome, type Plan } from './forwarding-owner.ts';
+import { outcomes, owner, SHARD, TIMEOUT_MS, type Plan } from './forwarding-owner.ts';
 
 // Each instance warns that it cannot pass on a WebSocket.
 beforeEach(() => {
@@ -13,7 +13,7 @@ beforeEach(() => {
   return () => warn.mockRestore();
 });
 
-test('a drain cuts off no request that ends in time, serves the others meanwhile, and ends in good order', async () => {
+test('a drain cuts off no request that ends in time, admits no other, and ends in good order', async () => {
   // Times are in thousandths of the drain timeout.
   const long = fc.record({
     kind: fc.constantFrom('plain', 'events', 'websocket', 'abandoned', 'abandoned events'),
@@ -33,19 +33,12 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     const { time, send, flow } = made;
     const [short, everyMs] = [{ ms: shortPart * unit, method: 'PUT' }, everyPart * unit];
     const before = await flow(short, everyMs, short.ms + everyMs);
-    const socketPart = hasEnd ? 0 : Math.min(470, (470 * TIMEOUT_MS) / drainMs);
     const plans = longs.map(({ kind, part }): Plan => {
       const isAbandoned = kind.startsWith('abandoned');
       // An ordinary request without an end exceeds the drain timeout.
-      const isEndless = (part === Infinity && kind !== 'plain') || (hasEnd && kind === 'websocket');
-      const limit =
-        kind === 'websocket'
-          ? socketPart
-          : hasEnd && kind.endsWith('events')
-            ? Math.min(220, (470 * TIMEOUT_MS) / drainMs)
-            : hasEnd || isAbandoned
-              ? 700
-              : 900;
+      const isEndless = (part === Infinity && kind !== 'plain') || kind === 'websocket';
+      const streamPart = Math.min(hasEnd ? 470 : 900, (470 * TIMEOUT_MS) / drainMs);
+      const limit = Math.min(kind.endsWith('events') ? streamPart : 900, hasEnd || isAbandoned ? 700 : 900);
       return {
         kind: kind === 'websocket' ? kind : kind.endsWith('events') ? 'events' : 'plain',
         ms: isEndless ? Infinity : Math.min(part, limit) * unit,
@@ -57,6 +50,7 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
     const began = time.now();
     if (isClosed) void made.instance.close();
     else made.rebalance();
+    await time.pass(0);
     const during = await flow(short, everyMs);
     await time.pass(drainMs);
 
@@ -68,16 +62,8 @@ test('a drain cuts off no request that ends in time, serves the others meanwhile
       if (ms < Infinity) expect(outcome).toBe('served');
       else expect([kind, response.destroyed]).toEqual([kind, true]);
     }
-    expect([...before, ...during].filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
-    // A request waits only until a request counts as long, and in the second half of the drain.
-    const shortMs = Math.min(1000, drainMs / 4);
-    const awaited = plans.map(({ ms, kind, hangsUpMs }) => {
-      if (hasEnd || (kind === 'plain' && hangsUpMs === null)) return 0;
-      return kind === 'websocket' ? Math.min(ms, socketPart * unit) : ms;
-    });
-    const lastMs = Math.min(Math.max(...awaited), 480 * unit, 730 * unit - shortMs - short.ms);
-    const due = during.filter(({ at }) => at - began > shortMs && at - began < lastMs);
-    expect(due.filter(({ outcome }) => outcome !== 'served')).toEqual([]);
+    expect(outcomes(before)).toEqual(['served']);
+    expect(during.filter(({ outcome }) => outcome !== 'refused')).toEqual([]);
   });
   await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
 });
@@ -94,10 +80,10 @@ test('beside an endless subscription, the end of the work has the whole drain ti
 test.for([
   { method: 'GET', ms: Infinity, maxMs: 100, outcome: 'running' },
   { method: 'POST', ms: 2000, maxMs: 2100, outcome: 'served' },
+  { method: 'PUT', ms: 4900, maxMs: 5000, outcome: 'served' },
   { method: 'POST', ms: Infinity, maxMs: TIMEOUT_MS / 2 + 100, outcome: 'running' },
-])('code that stops at `draining` gets no later request, beside a $method stream of $ms ms', async (plan) => {
-  const { send, flow, rebalance, time, shard, isInGoodOrder } = await owner(60_000);
-  shard.draining.addEventListener('abort', () => undefined);
+])('a drain waits for at most $maxMs ms for a $method stream of $ms ms', async (plan) => {
+  const { send, flow, rebalance, time, isInGoodOrder } = await owner(60_000);
   const stream = send({ ...plan, kind: 'events' });
   await time.pass(0);
   rebalance();
@@ -136,172 +122,36 @@ test.for([2000, 4000, 6000, 7000, 9000])('a steady flow of requests of %i ms los
   expect([outcomes(sent), isInGoodOrder()]).toEqual([['served', 'refused'], true]);
 });
 
-test.for([
-  { method: 'GET', ageMs: 10_000 },
-  { method: 'POST', ageMs: 60_000 },
-])('a $method stream that is $ageMs ms old is a subscription, and delays no handoff', async ({ method, ageMs }) => {
+test.for(['events', 'websocket'] as const)('a subscription (%s) delays no handoff, and is closed', async (kind) => {
   const { send, rebalance, time, isInGoodOrder } = await owner();
-  const { response } = send({ ms: Infinity, kind: 'events', method });
-  await time.pass(ageMs);
+  // Earlier streams do not matter.
+  send({ ms: 0, kind, method: 'GET' });
+  const { response } = send({ ms: Infinity, kind, method: 'GET' });
+  await time.pass(1);
   rebalance();
   await time.pass(0);
   expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
 });
 
-test.for([
-  { method: 'GET', maxMs: 100 },
-  { method: 'POST', maxMs: TIMEOUT_MS / 2 },
-])('a young endless $method stream keeps requests waiting for at most $maxMs ms', async ({ method, maxMs }) => {
-  const { send, flow, rebalance, time } = await owner();
-  send({ ms: Infinity, kind: 'events', method });
-  await time.pass(0);
-  rebalance();
-  const sent = await flow({ ms: 10 }, 100);
-  expect(sent[0]!.outcome).toBe('served');
-  expect(time.now() - sent.findLast(({ outcome }) => outcome === 'served')!.at).toBeLessThanOrEqual(maxMs + 100);
-});
-
-test.for(['GET', 'POST'])('a service that has only subscriptions by %s hands off at once', async (method) => {
-  const { send, rebalance, time, isInGoodOrder } = await owner(10_000, null, false);
-  if (method === 'POST') send({ ms: Infinity, kind: 'events', hangsUpMs: 60_000 });
-  await time.pass(70_000);
-  const { response } = send({ ms: Infinity, kind: 'events', method });
-  await time.pass(0);
-  rebalance();
-  await time.pass(0);
-  expect([isInGoodOrder(), response.destroyed]).toEqual([true, true]);
-});
-
-test('a streamed answer that a drain admits has its time from its own start', async () => {
-  const { send, rebalance, time, isInGoodOrder } = await owner();
-  send({ ms: Infinity, hangsUpMs: 0 });
-  await time.pass(0);
-  rebalance();
-  await time.pass(4000);
-  const answer = send({ ms: 9000, kind: 'events' });
-  await time.pass(9100);
-  expect([answer.outcome, isInGoodOrder()]).toEqual(['served', true]);
-});
-
-test('an instance that calls route admits nothing, since such a request could block its own drain', async () => {
-  const { client, send, flow, rebalance, time } = await owner();
-  await time.until(client.shards('orders').route('42', () => undefined));
-  send({ ms: 3000, kind: 'events' });
-  await time.pass(0);
-  rebalance();
-  await time.pass(0);
-  expect(outcomes(await flow({ ms: 10 }, 50))).not.toContain('served');
-});
-
-test('a rare slow request that a drain admits has nearly half of the drain timeout', async () => {
-  const { send, flow, rebalance, time, instance, shard, isInGoodOrder } = await owner();
+test.for([2000, 10_000])('an endless stream leaves the end of the work half of a drain of %i ms', async (drainMs) => {
+  const { send, rebalance, time, state, errors } = await owner(drainMs, 0.47 * drainMs);
   send({ ms: Infinity, kind: 'events' });
   await time.pass(0);
   rebalance();
-  await time.pass(0);
-  expect(instance.owned).toEqual([]);
-  const sent = await flow({ ms: 4500, method: 'PUT' }, 100, 4000);
-  expect(instance.owned).toEqual([shard]);
-  sent.push(...(await flow({ ms: 4500, method: 'PUT' }, 100)));
-  expect([outcomes(sent), isInGoodOrder()]).toEqual([['served', 'refused'], true]);
-});
-
-test('work that a prolonged drain accepts has the whole drain timeout, and the shard one owner', async () => {
-  const cases = fc.record({
-    drainMs: fc.constantFrom(1000, 10_000, 30_000),
-    isClosed: fc.boolean(),
-    method: fc.constantFrom('GET', 'POST'),
-    // Times are in thousandths of the drain timeout.
-    works: fc.array(
-      fc.record({ isCall: fc.boolean(), at: fc.integer({ min: 1, max: 950 }), part: fc.integer({ min: 1, max: 900 }) }),
-      { minLength: 1, maxLength: 4 },
-    ),
-  });
-  const property = fc.property(cases, async ({ drainMs, isClosed, method, works }) => {
-    const { send, call, rebalance, time, cluster, instance, errors, isInGoodOrder } = await owner(drainMs);
-    const unit = drainMs / 1000;
-    send({ ms: Infinity, kind: 'events', method });
-    await time.pass(0);
-    const began = time.now();
-    if (isClosed) void instance.close();
-    else rebalance();
-    const requests: { readonly outcome: Outcome }[] = [];
-    for (const { isCall, at, part } of works) {
-      const ms = part * unit;
-      time.after(at * unit, () => void (isCall ? call(ms) : requests.push(send({ ms, method: 'PUT' }))));
-    }
-    await time.pass(3 * drainMs);
-    expect([errors, isInGoodOrder()]).toEqual([[], true]);
-    expect(requests.filter(({ outcome }) => outcome !== 'served' && outcome !== 'refused')).toEqual([]);
-    expect(cluster.ends).toMatchObject([{ how: 'released' }]);
-    expect(cluster.ends[0]!.at - began).toBeLessThan(2 * drainMs);
-  });
-  await fc.assert(property, { numRuns: IS_THOROUGH ? 1000 : 60 });
-});
-
-test('the end of the work has the whole drain timeout after a stream', async () => {
-  const { send, rebalance, time, state, errors } = await owner(10_000, 9500);
-  send({ ms: Infinity, kind: 'events' });
-  await time.pass(0);
-  rebalance();
-  await time.pass(15_000);
+  await time.pass(drainMs);
   expect([state.hasEnded, errors]).toEqual([true, []]);
 });
 
-test.for([
-  { what: 'a late request', lateMs: Infinity, endsMs: 14_000 },
-  { what: 'an earlier request', lateMs: 10, endsMs: 10_000 },
-])('$what without an end loses the shard at its own deadline', async ({ lateMs, endsMs }) => {
+test('a request without an end loses the shard at the drain timeout, and not later', async () => {
   const { send, rebalance, time, shard, cluster } = await owner();
   send({ ms: Infinity });
   send({ ms: 4500, kind: 'events' });
   await time.pass(0);
   rebalance();
-  await time.pass(4000);
-  send({ ms: lateMs, method: 'PUT' });
-  await time.pass(endsMs - 4000 - 500);
+  await time.pass(9500);
   expect(shard.signal.aborted).toBe(false);
   await time.pass(500);
   expect(cluster.ends).toMatchObject([{ how: 'released' }]);
-});
-
-test('requests that a drain has admitted do not prolong the admission', async () => {
-  const { flow, rebalance, time } = await owner();
-  await flow({ ms: 1200 }, 50, 3000);
-  rebalance();
-  const began = time.now();
-  await flow({ ms: 1200 }, 50);
-  expect(time.now() - began).toBeLessThanOrEqual(2400);
-});
-
-test('slow requests take no more time from the end of the work than without admission', async () => {
-  const { send, flow, rebalance, time, state, errors } = await owner(10_000, 6000);
-  await flow({ ms: 3500 }, 50, 5000);
-  send({ ms: 3500, hangsUpMs: 0 });
-  await time.pass(0);
-  rebalance();
-  await flow({ ms: 3500 }, 50);
-  expect([state.hasEnded, errors]).toEqual([true, []]);
-});
-
-test("a subscription delays a long drain by at most half of the client's timeout", async () => {
-  const { send, rebalance, time, isInGoodOrder } = await owner(30_000);
-  send({ ms: Infinity, kind: 'events', method: 'GET' });
-  await time.pass(0);
-  rebalance();
-  await time.pass(TIMEOUT_MS / 2 + 100);
-  expect(isInGoodOrder()).toBe(true);
-});
-
-test('a drain admits no subscription, and lets the stream of an admitted request finish', async () => {
-  const { send, rebalance, time } = await owner();
-  send({ ms: Infinity, kind: 'events', method: 'GET' });
-  await time.pass(0);
-  rebalance();
-  await time.pass(2000);
-  const sent = [send({ ms: 0, kind: 'websocket' }), send({ ms: 6000, kind: 'events', method: 'GET' })];
-  await time.pass(7000);
-  expect(outcomes(sent)).toEqual(['refused', 'served']);
 });
 
 test('calls outside of requests finish before an endless stream is closed', async () => {
@@ -320,7 +170,7 @@ test('calls outside of requests finish before an endless stream is closed', asyn
 test.for(['events', 'websocket'] as const)(
   'a subscription (%s) whose caller has left delays no drain',
   async (kind) => {
-    const { send, rebalance, time, isInGoodOrder } = await owner();
+    const { send, rebalance, time, isInGoodOrder } = await owner(10_000, null, 5000);
     send({ ms: Infinity, kind, method: 'GET', hangsUpMs: 500 });
     await time.pass(0);
     rebalance();
@@ -357,7 +207,7 @@ test('a lost shard admits nothing, although a long request still runs', async ()
   expect(late.outcome).toBe('refused');
 });
 
-test.for([false, true])('a route calls a draining owner only if it is behind forward (%s)', async (isBehind) => {
+test.for([false, true])('a route waits for the next owner (behind forward: %s)', async (isBehind) => {
   const { client, time, cluster } = sharding();
   const [first, second] = ['a:80', 'b:80'].map((address) => cluster.join({ name: address, address }));
   cluster.grant(SHARD, first!);
@@ -367,7 +217,7 @@ test.for([false, true])('a route calls a draining owner only if it is behind for
   cluster.drain(SHARD, second);
   await time.pass(0);
   time.after(5000, () => cluster.grant(SHARD, second!));
-  expect((await time.until(route())).address).toBe(isBehind ? 'a:80' : 'b:80');
+  expect((await time.until(route())).address).toBe('b:80');
 });
 
 test('a route that blocks the drain of its caller gives up in time, also behind forward', async () => {
@@ -392,14 +242,13 @@ test('with waitForStreams, a drain admits nothing, has one deadline, and waits t
     drainMs: fc.constantFrom(1000, 10_000, 30_000),
     waitPart: fc.oneof(fc.constantFrom(0, 5000), part),
     isClosed: fc.boolean(),
-    hasAnswered: fc.boolean(),
     agePart: fc.constantFrom(0, 70_000),
     handlerPart: part,
     streams: fc.array(fc.record({ method: fc.constantFrom('GET', 'POST'), part: fc.option(part) }), { maxLength: 3 }),
   });
-  const property = fc.property(cases, async ({ drainMs, waitPart, agePart, handlerPart, streams, ...flags }) => {
+  const property = fc.property(cases, async ({ drainMs, waitPart, agePart, handlerPart, streams, isClosed }) => {
     const unit = drainMs / 1000;
-    const made = await owner(drainMs, null, flags.hasAnswered, waitPart * unit);
+    const made = await owner(drainMs, null, waitPart * unit);
     const { time, send } = made;
     const ageMs = Math.min(agePart * unit, 70_000);
     const msOf = (streamPart: number | null): number => (streamPart ?? Infinity) * unit;
@@ -408,7 +257,7 @@ test('with waitForStreams, a drain admits nothing, has one deadline, and waits t
     const handler = send({ ms: handlerPart * unit + 1 });
     await time.pass(0);
     const began = time.now();
-    if (flags.isClosed) void made.instance.close();
+    if (isClosed) void made.instance.close();
     else made.rebalance();
     await time.pass(0);
     const during = await made.flow({ ms: 0 }, 25 * unit);
@@ -430,7 +279,7 @@ test('with waitForStreams, a drain admits nothing, has one deadline, and waits t
 });
 
 test('with waitForStreams, a call that begins late gets no time beyond the drain timeout', async () => {
-  const { send, call, rebalance, time, cluster } = await owner(10_000, null, true, 5000);
+  const { send, call, rebalance, time, cluster } = await owner(10_000, null, 5000);
   send({ ms: Infinity, kind: 'events' });
   await time.pass(0);
   rebalance();
@@ -441,7 +290,7 @@ test('with waitForStreams, a call that begins late gets no time beyond the drain
 });
 
 test('with waitForStreams, a released shard waits for no stream', async () => {
-  const { send, time, shard, isInGoodOrder } = await owner(10_000, null, true, 5000);
+  const { send, time, shard, isInGoodOrder } = await owner(10_000, null, 5000);
   const { response } = send({ ms: Infinity, kind: 'events' });
   await time.pass(0);
   shard.release();

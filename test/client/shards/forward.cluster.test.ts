@@ -241,7 +241,7 @@ test.for([
 const STREAM = { 'content-type': 'text/event-stream; charset=utf-8' };
 
 test.for(['owner', 'other'] as const)(
-  'a streamed answer is complete if the %s closes, and its shard serves requests meanwhile',
+  'a streamed answer is complete if the %s closes, and no request for its shard fails',
   async (closing) => {
     const goOn = Promise.withResolvers<void>();
     const started = await start(async ({ url }, response) => {
@@ -263,12 +263,12 @@ test.for(['owner', 'other'] as const)(
     else await expect.poll(() => other.instance.owned).toHaveLength(15);
     const routed = route();
     const answers = [owner, other].map(({ open }) => answerOf(open().end('body')));
+    goOn.resolve();
     expect([await (await routed).text(), ...(await Promise.all(answers))]).toEqual([
       'stored',
       '200 stored',
       '200 stored',
     ]);
-    goOn.resolve();
     expect(await stream).toBe('first stored');
     await closed;
   },

@@ -11,7 +11,6 @@ export const TIMEOUT_MS = 10_000;
 /** Has what `forward` uses of a `ServerResponse`. */
 class FakeResponse extends EventEmitter {
   writableEnded = false;
-  writableFinished = false;
   destroyed = false;
   readonly #headers = new Map<string, string>();
   getHeader = (name: string): unknown => this.#headers.get(name);
@@ -19,7 +18,6 @@ class FakeResponse extends EventEmitter {
   writeHead = (): void => undefined;
   end(): void {
     this.writableEnded = true;
-    this.writableFinished = !this.destroyed;
     if (!this.destroyed) this.emit('finish');
   }
   destroy(): void {
@@ -36,23 +34,13 @@ export interface Plan {
   readonly hangsUpMs?: number | null;
   /** Default: 42. */
   readonly key?: string;
-  /** Runs in the handler, before its time. */
-  readonly work?: () => Promise<unknown>;
 }
 
 /** `refused`: the sender would try again. `failed`: the last call of the handler was refused. */
 export type Outcome = 'refused' | 'running' | 'served' | 'failed';
 
-/**
- * An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. `answersGet`:
- * it has answered a GET with a stream before.
- */
-export async function owner(
-  drainTimeout = 10_000,
-  endMs: number | null = null,
-  answersGet = true,
-  waitForStreams?: number,
-) {
+/** An owner of the key 42. `endMs`: duration of the function that `onAcquire` returns. */
+export async function owner(drainTimeout = 10_000, endMs: number | null = null, waitForStreams?: number) {
   const { client, time, cluster, node } = sharding();
   const next = cluster.join({ name: 'next', address: 'next:80' });
   const after = (ms: number): Promise<void> => new Promise((resolve) => time.after(ms, resolve));
@@ -98,7 +86,6 @@ export async function owner(
     method = kind === 'websocket' ? 'GET' : 'POST',
     hangsUpMs = null,
     key = '42',
-    work,
   }: Plan) => {
     const response = new FakeResponse();
     const sent = { at: time.now(), outcome: 'running' as Outcome, response };
@@ -118,7 +105,6 @@ export async function owner(
       if (kind === 'events') response.setHeader('content-type', 'text/event-stream');
       if (hangsUpMs !== null) time.after(hangsUpMs, () => response.destroy());
       if (ms === Infinity) return 'running';
-      if (work !== undefined) await work();
       await after(ms);
       const outcome = await call(0, key);
       response.end();
@@ -136,8 +122,6 @@ export async function owner(
     }
     return sent;
   };
-  if (answersGet) send({ ms: 0, kind: 'events', method: 'GET' });
-  await time.pass(0);
   const isInGoodOrder = (): boolean => String(shard.signal.reason).endsWith('was released');
   const rebalance = (): void => cluster.drain(SHARD, next);
   return { client, node, time, cluster, instance, shard, state, errors, call, send, flow, rebalance, isInGoodOrder };

@@ -1,10 +1,10 @@
 /**
- * The admission notice tells senders, through a key on the lease of an instance, which of its
- * draining shards admit requests.
+ * The admission notice tells senders of 0.10.0 that the draining shards of an instance admit no
+ * request. It is a key on the lease of the instance, with an empty list of shards.
  *
- * A sender cannot find that out by trying. A process that shuts down often has middleware that
- * responds with 503, and such a request must not be repeated, because its handler may have run.
- * Most drains end before any sender asks, so only a slow drain writes the key.
+ * Such a sender reads the key when it has waited for a drain for a second. If the key is missing,
+ * the sender keeps calling the draining owner, whose shutdown middleware may respond with 503. Most
+ * drains end before any sender reads the key, so only a slow drain writes it.
  */
 import { isTransient } from '../../../base/retry.ts';
 import { utf8 } from '../../../base/utf8.ts';
@@ -13,62 +13,47 @@ import { KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { servicePrefix } from '../../services/instance.ts';
 
-/** Interval at which the notice is updated. Senders read it when a drain has lasted a second. */
-const LOOK_MS = 250;
+/** Time after which a drain writes the notice. The write has the rest of the senders' second. */
+const SLOW_DRAIN_MS = 250;
 
 /**
- * Returns the key of the notice, whose value is a JSON list of shard numbers. The permission for a
- * space includes this key. It has one segment more than a registration, so it is no service.
+ * Returns the key of the notice. The permission for a space includes this key. It has one segment
+ * more than a registration, so it is no service.
  */
 export function noticeKey(space: string, lease: string): string {
   return `${servicePrefix(`${space}.draining`)}${lease}/admitting`;
 }
 
-/**
- * Returns the function to call when a drain begins. It keeps the notice up to date until `shards`
- * has no draining shard.
- */
+/** Returns the function to call when a drain begins. The notice is written once for the lease. */
 export function admissionNotice(
   { caller }: ClientContext,
   space: string,
   lease: { readonly id: string; readonly isAlive: boolean },
-  shards: { readonly draining: readonly { readonly number: number; readonly isAdmitting: boolean }[] },
+  shards: { readonly hasDrains: boolean },
 ): () => void {
-  const key = noticeKey(space, lease.id);
-  /** Value of the key. Null until it is written, and empty while a write has an unknown outcome. */
-  let stored: string | null = null;
-  let isFollowing = false;
+  const put = { key: noticeKey(space, lease.id), value: utf8('[]'), contentType: 'application/json', lease: lease.id };
+  let state: 'missing' | 'pending' | 'stored' = 'missing';
   let hasWarned = false;
 
-  /** Resolves with whether the notice needs another look. Never rejects. */
-  const update = async (): Promise<boolean> => {
-    const { draining } = shards;
-    const value = JSON.stringify(draining.filter((each) => each.isAdmitting).map((each) => each.number));
-    if (value === stored || (stored === null && draining.length === 0)) return draining.length > 0;
-    const put = { key, value: utf8(value), contentType: 'application/json', lease: lease.id };
-    stored = '';
+  /** Never rejects. */
+  const write = async (): Promise<void> => {
+    if (!lease.isAlive || !shards.hasDrains) return void (state = 'missing');
     try {
       await caller.run('idempotent', {}, (transport, attempt) => transport.put(put, attempt));
-      stored = value;
-      return true;
+      state = 'stored';
     } catch (error) {
-      if (KvorumError.is(error) && isTransient(error)) return true;
-      if (!hasWarned && lease.isAlive && !KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) {
-        hasWarned = true;
-        warn(`cannot write ${key}, so senders cannot tell whether a draining shard serves: ${messageOf(error)}`);
-      }
+      state = 'missing';
+      if (KvorumError.is(error) && isTransient(error)) return schedule();
       // After a refusal, only the next drain tries again.
-      return false;
+      if (hasWarned || !lease.isAlive || KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) return;
+      hasWarned = true;
+      warn(`cannot write ${put.key}, so instances of 0.10.0 may call a draining shard: ${messageOf(error)}`);
     }
   };
-  const look = async (): Promise<void> => {
-    const looksAgain = lease.isAlive && (await update());
-    isFollowing = false;
-    if (looksAgain) follow();
+  const schedule = (): void => {
+    if (state !== 'missing') return;
+    state = 'pending';
+    caller.environment.after(SLOW_DRAIN_MS, () => void write(), true);
   };
-  const follow = (): void => {
-    if (!isFollowing) caller.environment.after(LOOK_MS, () => void look(), true);
-    isFollowing = true;
-  };
-  return follow;
+  return schedule;
 }

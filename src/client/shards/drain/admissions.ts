@@ -3,8 +3,8 @@
  *
  * A drain waits for their handlers, and not for their sockets. A customer may close the page while
  * the handler awaits the bank, and the handler must still mark the bill as paid. A browser may keep
- * an event stream open for hours, so the rules of the drain decide how long it waits for a stream.
- * The handoff then closes the stream, and the browser reconnects to the next owner.
+ * an event stream open for hours, so a drain waits only briefly for a stream (stream-wait.ts). The
+ * handoff then closes the stream, and the browser reconnects to the next owner.
  *
  * Node.js has no event for the start of a stream, nor for the end of a response whose caller has
  * hung up. So the requests are polled, but only from the start of the drain on.
@@ -20,18 +20,8 @@ const ABANDONED_PART = 0.75;
 
 export interface AdmittedRequest {
   readonly method: string;
-  /**
-   * The caller asks for an event stream or a WebSocket, which it should get from the next owner.
-   */
-  readonly asksForStream: boolean;
   /** Aborts when the response has been sent, or the caller has hung up. */
   readonly ended: AbortSignal;
-  /** Whether the handler has ended the response. */
-  isAnswered(): boolean;
-  /** Whether the handler has ended the response before its caller hung up. */
-  isDelivered(): boolean;
-  /** Whether the response is, or was, an event stream or a WebSocket. */
-  isStream(): boolean;
   /** `streaming`: the response is an event stream or a WebSocket, which may have no end. */
   state(): 'running' | 'streaming' | 'done';
   /** Closes the connection. */
@@ -43,24 +33,19 @@ export interface AdmissionOptions {
   readonly drainTimeoutMs: number;
 }
 
-/** Decides whether a drain goes on waiting for a request that has not ended. */
-export interface WaitRule {
-  /** Called regularly during the drain, until it returns false for the request. */
-  awaits(request: AdmittedRequest, isStreaming: boolean): boolean;
-}
-
 export class Admissions {
   readonly #options: AdmissionOptions;
-  readonly #rule: WaitRule;
+  readonly #awaitsStream: (method: string) => boolean;
   readonly #requests = new Set<AdmittedRequest>();
   /** Requests that a drain waits for, each with the function that ends this wait. */
   readonly #awaited = new Map<AdmittedRequest, () => void>();
   #isLost = false;
   #isPolling = false;
 
-  constructor(options: AdmissionOptions, rule: WaitRule) {
+  /** `awaitsStream`: whether the drain still waits for a stream with this method. */
+  constructor(options: AdmissionOptions, awaitsStream: (method: string) => boolean) {
     this.#options = options;
-    this.#rule = rule;
+    this.#awaitsStream = awaitsStream;
   }
 
   /** Whether a handler or a stream may be using the shard. */
@@ -113,8 +98,7 @@ export class Admissions {
       const isStreaming = state === 'streaming';
       if (isStreaming && this.#isLost) request.close();
       if (state === 'done' || (isStreaming && this.#isLost)) this.#remove(request);
-      else if (this.#awaited.has(request) && (this.#isLost || !this.#rule.awaits(request, isStreaming)))
-        this.#endWait(request);
+      else if (this.#isLost || (isStreaming && !this.#awaitsStream(request.method))) this.#endWait(request);
     }
   }
 

@@ -21,11 +21,7 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
   let isStream = isWebSocket(request);
   return {
     method,
-    asksForStream: isStream || request.headers.accept?.startsWith('text/event-stream') === true,
     ended,
-    isAnswered: () => response.writableEnded,
-    isDelivered: () => response.writableFinished,
-    isStream: () => isStream || isEventStream(response),
     state() {
       if (response.writableEnded || (ended.aborted && (hasGivenUp || awaitsBody()))) return 'done';
       isStream ||= isEventStream(response);

@@ -13,7 +13,7 @@ import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
 import type { ClientContext } from '../../client-context.ts';
 import { checkId } from '../../updates/instance-entities.ts';
 import type { AdmittedRequest } from '../drain/admissions.ts';
-import type { DrainPolicy } from '../drain/drain-policy.ts';
+import { streamWaitMs, type StreamLimits } from '../drain/stream-wait.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
 import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
 import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
@@ -33,9 +33,8 @@ export interface ForwardingInstance {
   readonly space: string;
   /** The option `forwardSecret`. */
   readonly secret: string | undefined;
-  readonly drains: DrainPolicy;
   lease(): string;
-  drainTimeoutMs(): number;
+  limits(): StreamLimits;
   /** Keeps the key's shard for the handler. Resolves with false if it is not owned. */
   admit(key: string, request: AdmittedRequest): Promise<boolean>;
   refusalOf(key: string): NotOwnerError;
@@ -45,8 +44,8 @@ export class Forwarder {
   readonly #context: ClientContext;
   readonly #instance: ForwardingInstance;
   readonly #bodies = new RequestBodies();
-  /** Responses that another instance is giving. */
-  readonly #routed = new Map<ServerResponse, { readonly method: string; readonly since: number }>();
+  /** Responses that another instance is giving, each with the method of its request. */
+  readonly #routed = new Map<ServerResponse, string>();
   readonly #warnings = new Set<string>();
 
   constructor(context: ClientContext, instance: ForwardingInstance) {
@@ -78,10 +77,8 @@ export class Forwarder {
       const admit = (): Promise<boolean> => this.#admit(key, exchange, admitted);
       if (await admit()) return false;
       if (isForwarded) throw this.#instance.refusalOf(key);
-      this.#routed.set(response, { method: admitted.method, since: this.#context.caller.environment.now() });
-      return await this.#route(key, exchange, admit, admitted.asksForStream).finally(() =>
-        this.#routed.delete(response),
-      );
+      this.#routed.set(response, admitted.method);
+      return await this.#route(key, exchange, admit).finally(() => this.#routed.delete(response));
     } catch (error) {
       if (!exchange.ended.aborted) answerWith(error, exchange);
       return true;
@@ -90,12 +87,12 @@ export class Forwarder {
 
   /**
    * Closes the event streams that pass through this instance, which would keep its server open.
-   * `began`: the start of `close`, from which the drain policy may give a stream more time.
+   * `began`: the start of `close`, from which a stream has the same time as in a drain.
    */
-  closeStreams(began: number, drainTimeoutMs: number): void {
+  closeStreams(began: number): void {
     const { environment } = this.#context.caller;
-    for (const [response, { method, since }] of this.#routed) {
-      const endsAt = began + this.#instance.drains.passedStreamMs(method, began - since, drainTimeoutMs);
+    for (const [response, method] of this.#routed) {
+      const endsAt = began + streamWaitMs(method, this.#instance.limits());
       const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
       if (endsAt <= environment.now()) close();
       else environment.after(endsAt - environment.now(), close, true);
@@ -116,31 +113,23 @@ export class Forwarder {
   }
 
   /** Resolves with false if the shard has come to this instance meanwhile. */
-  async #route(
-    key: string,
-    exchange: Exchange,
-    admit: () => Promise<boolean>,
-    asksForStream: boolean,
-  ): Promise<boolean> {
+  async #route(key: string, exchange: Exchange, admit: () => Promise<boolean>): Promise<boolean> {
     const { space } = this.#instance;
     const backoff = new Backoff(this.#context.caller.environment, ROUTE_BACKOFF);
     const newLookup = (): Lookup => new Lookup(this.#context, space, key, { signal: exchange.ended });
-    const drainEndsAt = this.#context.now() + this.#instance.drainTimeoutMs();
+    const drainEndsAt = this.#context.now() + this.#instance.limits().drainTimeoutMs;
     let lookup = newLookup();
     let body: Uint8Array | null = null;
     let refusal: Refusal | null = null;
-    // A request that cannot make a hop works only if the shard comes to this instance.
-    const canHop = obstacleOf(exchange.request) === null;
     for (;;) {
-      // No drain admits a stream, and a browser does not reconnect after a 503.
-      if (asksForStream && lookup.isDraining && this.#context.now() < drainEndsAt) {
+      // A drain may last longer than the timeout of the client, and a deploy must fail no request.
+      if (lookup.isDraining && this.#context.now() < drainEndsAt) {
         const limits = { timeoutMs: drainEndsAt - this.#context.now(), signal: exchange.ended };
         const waiting = lookup;
         await waiting.feed.until(() => (waiting.isDraining ? null : true), limits);
         if (lookup.leftMs < lookup.timeoutMs / 2) lookup = newLookup();
       }
-      const cause: unknown = refusal?.cause;
-      const owner = await (canHop && !asksForStream ? lookup.ownerForRequest(cause) : lookup.owner(true, cause));
+      const owner = await lookup.owner(true, refusal?.cause);
       const { address } = owner;
       if (body === null && owner.lease === this.#instance.lease()) {
         if (await admit()) return false;
