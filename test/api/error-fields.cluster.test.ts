@@ -1,7 +1,4 @@
-/**
- * Code that must recognize an error reads a field of its `details`, so the message may change.
- * Only for an older node, which sends no such field, does it read the message.
- */
+/** Code that must recognize an error reads a field of its `details`, so the message may change. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
@@ -106,7 +103,6 @@ function clientWith(changes: object, url = leader().url!): Client {
 
 describe.for([
   ['a reworded message', { detail: 'other words' }, true],
-  ['the message of an old node', { permits: undefined, isUnknownPath: undefined }, true],
   ['neither', { detail: 'other words', permits: undefined, isUnknownPath: undefined }, false],
 ] as const)('with %s', ([, changes, isRecognized]) => {
   test(`a semaphore with other permits is recognized: ${isRecognized}`, async () => {
@@ -124,8 +120,6 @@ describe.for([
 
 test.for([
   ['ERR_FEATURE_LEVEL', 'other words', 'ERR_FEATURE_LEVEL'],
-  ['ERR_INVALID_ARGUMENT', '"if[0].prefix" is unknown; known fields are key, target', 'ERR_FEATURE_LEVEL'],
-  ['ERR_INVALID_ARGUMENT', 'target unchanged is none that is known', 'ERR_FEATURE_LEVEL'],
   ['ERR_INVALID_ARGUMENT', '"if[0].prefix" is too long', 'ERR_INVALID_ARGUMENT'],
 ])('a list in a transaction that is refused with %s and %j fails with %s', async ([code, detail, expected]) => {
   const refusing = (url: string, init?: RequestInit): Promise<Response> => {

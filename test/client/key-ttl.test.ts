@@ -5,14 +5,23 @@ import { failure } from './fake-time.ts';
 import type { Asked, Scene } from './fake-transport.ts';
 import { fails, gives, never, scene } from './fake-transport.ts';
 
-/** The node lends no leases, as one of 0.5.0 over HTTP. */
+/** Leases are not scarce, so the node lends none. A request for a loan gets the lease 599. */
 function storing(): Scene {
   const made = scene();
   let lease = 600;
-  made.node.always('leaseGrant', (asked) =>
-    isLoan(asked) ? fails('ERR_INVALID_ARGUMENT')(asked) : { id: String(lease++), ...(asked.request as object) },
-  );
+  made.node.always('leaseGrant', (asked) => ({
+    id: String(isLoan(asked) ? 599 : lease++),
+    ...(asked.request as object),
+  }));
   made.node.always('put', gives({ revision: 7, created: true }));
+  return made;
+}
+
+/** The client has asked for a loan, and so knows that it must share leases of its own. */
+async function sharing(): Promise<Scene> {
+  const made = storing();
+  await made.time.until(made.client.put('first', '1', { ttl: '1h' }));
+  made.node.asked.length = 0;
   return made;
 }
 
@@ -30,7 +39,7 @@ const granted = (made: Scene): unknown[] =>
     });
 
 test('puts of the same TTL share a lease, which lasts long enough for the last of them', async () => {
-  const made = storing();
+  const made = await sharing();
   await made.time.until(Promise.all(['a', 'b', 'c'].map((key) => made.client.put(key, '1', { ttl: '8s' }))));
   await made.time.pass(800);
   await made.time.until(made.client.put('d', '1', { ttl: '8s' }));
@@ -44,7 +53,7 @@ test('puts of the same TTL share a lease, which lasts long enough for the last o
 });
 
 test('puts for the longest TTL share a lease, which each of them renews first', async () => {
-  const made = storing();
+  const made = await sharing();
   for (let i = 0; i < 5; i++) await made.time.until(made.client.put(`key${i}`, '1', { ttl: '24h' }));
   const [lease, ...others] = leasesOf(made.node.of('put'));
   expect(new Set(others)).toEqual(new Set([lease]));
@@ -59,7 +68,7 @@ test('puts for the longest TTL share a lease, which each of them renews first', 
 
 test.each([
   { node: 'lends', ttlMs: 4_050_000, loans: 1000 },
-  { node: 'ignores forKey', ttlMs: 3_600_000, loans: 1 },
+  { node: 'has leases to spare', ttlMs: 3_600_000, loans: 1 },
 ])('at a node that $node, a busy client asks for $loans loans, and then for one lease', async ({ ttlMs, loans }) => {
   const made = storing();
   const grant = made.node.answerOf('leaseGrant');

@@ -19,7 +19,7 @@ const STREAM = { 'content-type': 'text/event-stream' };
 const server = createServer().listen(0, '127.0.0.1');
 await once(server, 'listening');
 const { port } = server.address() as AddressInfo;
-const client = connect(endpoint!);
+const client = connect(endpoint);
 const instance = await client.shards('carts').join({ address: `127.0.0.1:${port}` });
 const carts = instance.entities<string[]>({ prefix: 'carts/' });
 let isRefusing = false;

@@ -215,14 +215,11 @@ function warnOfOutage({ root }: ClientContext, what: string, { message }: Kvorum
 
 /**
  * Returns ERR_LOCK_HELD if a semaphore was refused because its users have another number of
- * permits, otherwise null. The queue belongs to those users, so the caller has to ask again. Nodes
- * of 0.8.0 and earlier give this reason in the message only.
+ * permits, otherwise null. The queue belongs to those users, so the caller has to ask again.
  */
 function resizingError(error: unknown, { what, permits }: GrantCalls): KvorumError | null {
   if (permits === undefined || !KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return null;
-  const inUse =
-    (error.details['permits'] as number | undefined) ??
-    / is in use as a semaphore of (\d+)(?: \(attempt [^)]*\))?$/u.exec(error.message)?.[1];
+  const inUse = error.details['permits'] as number | undefined;
   if (inUse === undefined) return null;
   const message = `${what} is in use with ${inUse} permits, not ${permits}: it changes when its holders are done`;
   return new KvorumError('ERR_LOCK_HELD', message, { details: { holder: null }, cause: error });

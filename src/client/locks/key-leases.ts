@@ -76,8 +76,9 @@ export class KeyLeases {
     if (typeof once === 'object') {
       // A repeated put must have the same lease, so the lease gets an idempotency key of its own.
       const keyed = (): RunOptions => ({ ...remaining(), once: { key: `${once.key}:lease` } });
-      const lent = ttlMs < MIN_LENT_TTL_MS ? null : await this.#requestLoan('write', ttlMs, keyed());
-      return write(lent?.id ?? (await withErrorOutcome('none', this.grant(ttlMs, keyed()))), remaining());
+      const lease = { ttlMs, ...(ttlMs >= MIN_LENT_TTL_MS && { forKey: true }) };
+      const { id } = await withErrorOutcome('none', this.#request('write', lease, keyed()));
+      return write(id, remaining());
     }
     const borrowed = ttlMs < MIN_LENT_TTL_MS || this.#borrowsLeft === 0 ? null : await this.#borrow(ttlMs, remaining);
     try {
@@ -116,23 +117,14 @@ export class KeyLeases {
     if (this.#firstLoan !== null) await this.#caller.waitFor(this.#firstLoan, remaining());
     if (this.#borrowsLeft === 0) return null;
     this.#borrowsLeft--;
-    const loan = this.#requestLoan('idempotent', ttlMs, remaining()).then((lease) => {
+    const asked = this.#request('idempotent', { ttlMs, forKey: true }, remaining());
+    const loan = withErrorOutcome('none', asked).then((lease) => {
       // A member that does not lend would grant a lease for each put.
-      if (lease === null || lease.ttlMs <= Math.ceil(ttlMs)) this.#borrowsLeft = 0;
-      return lease?.id ?? null;
+      if (lease.ttlMs <= Math.ceil(ttlMs)) this.#borrowsLeft = 0;
+      return lease.id;
     });
     this.#firstLoan ??= Promise.allSettled([loan]);
     return loan;
-  }
-
-  /** Returns null if the node refuses `forKey`, as one of 0.5.0 does over HTTP. */
-  async #requestLoan(kind: CallKind, ttlMs: number, run: RunOptions): Promise<Granted | null> {
-    try {
-      return await withErrorOutcome('none', this.#request(kind, { ttlMs, forKey: true }, run));
-    } catch (error) {
-      if (KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return null;
-      throw error;
-    }
   }
 
   /** Grants a lease that no other client knows. */
@@ -141,15 +133,9 @@ export class KeyLeases {
   }
 
   async #request(kind: CallKind, lease: Pick<GrantOptions, 'ttlMs' | 'forKey'>, run: RunOptions): Promise<Granted> {
-    const owner = ownerOf(this.#caller, run);
-    const send = (options: GrantOptions): Promise<Granted> =>
-      this.#caller.run(kind, run, (transport, attempt) => transport.call('leases', 'grant', [options], attempt));
-    try {
-      if (this.#isForRecords) return await send({ ...lease, owner, forRecords: true });
-    } catch (error) {
-      // A node of 0.8.0 refuses the option over HTTP.
-      if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) throw error;
-    }
-    return await send({ ...lease, owner });
+    const options = { ...lease, owner: ownerOf(this.#caller, run), ...(this.#isForRecords && { forRecords: true }) };
+    return await this.#caller.run(kind, run, (transport, attempt) =>
+      transport.call('leases', 'grant', [options], attempt),
+    );
   }
 }

@@ -20,7 +20,6 @@ import type {
   ShardOwnership,
   ShardsJoinAnswer,
   ShardSyncAnswer,
-  ShardsSyncRequest,
 } from './messages.ts';
 
 export interface InstanceLeaseOptions {
@@ -78,7 +77,7 @@ export class InstanceLease {
    * released shards to this instance again.
    */
   #isLeaving = false;
-  /** Difference of the clock of the cluster to `leaseNow`. Null until an answer has a time. */
+  /** Difference of the clock of the cluster to `leaseNow`. Null until an answer arrives in time. */
   #clusterLeadMs: number | null = null;
 
   constructor(context: ClientContext, answer: ShardsJoinAnswer, options: InstanceLeaseOptions) {
@@ -112,8 +111,7 @@ export class InstanceLease {
     const remaining = (): number => (signal.aborted ? 0 : this.remaining());
     this.#forLocks = { ttlMs, signal, remaining, guard: () => signal.throwIfAborted() };
     context.holds.leases.set(lease, this.#forLocks);
-    const { time } = answer;
-    if (time !== undefined) this.#readClock({ ...answer, time }, sentAt);
+    this.#readClock(answer, sentAt);
   }
 
   get ttlMs(): number {
@@ -266,7 +264,7 @@ export class InstanceLease {
       ...(loads !== null && { loads }),
     };
     const sentAt = this.#context.leaseNow();
-    const answer = await sync(transport, request, attempt).catch((error: unknown) => {
+    const answer = await transport.shardsSync(request, attempt).catch((error: unknown) => {
       // The space was deleted, so the instance had left.
       if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
       throw new KvorumError('ERR_LEASE_NOT_FOUND', error.message, { cause: error });
@@ -284,7 +282,7 @@ export class InstanceLease {
   /** Ignores an answer that is older than the TTL, for example after a pause of the process. */
   #readClock(reading: ClockReading, sentAt: number): void {
     if (this.#context.leaseNow() - sentAt > this.ttlMs) return;
-    this.#clusterLeadMs = (reading.clockMs ?? reading.time) - sentAt;
+    this.#clusterLeadMs = reading.clockMs - sentAt;
     this.#options.onClock(reading);
   }
 
@@ -294,20 +292,5 @@ export class InstanceLease {
       if (releases.push({ shard, token }) === MAX_RELEASES) break;
     }
     return releases;
-  }
-}
-
-/** A node of an older version refuses the loads. The lease must not end for them. */
-async function sync(
-  transport: ClientTransport,
-  request: ShardsSyncRequest,
-  attempt: Attempt,
-): Promise<ShardSyncAnswer> {
-  try {
-    return await transport.shardsSync(request, attempt);
-  } catch (error) {
-    if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT') || error.details['field'] !== 'loads') throw error;
-    const { loads: _, ...known } = request;
-    return transport.shardsSync(known, attempt);
   }
 }

@@ -56,7 +56,7 @@ export interface ShardInstance extends AsyncDisposable {
   readonly withdrawal: string | null;
   /**
    * Clock of the cluster in milliseconds since 1970: the median of the voters' clocks, as of the
-   * last renewal of the lease. With nodes of earlier releases, null before the first renewal.
+   * last renewal of the lease. Null until the cluster has responded within the TTL.
    */
   readonly clusterTime: number | null;
   /** Shards that this instance works on, in order. */
@@ -126,7 +126,8 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
-   * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in `Lease.close`.
+   * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in
+   * `Lease.close`.
    *
    * Close your server afterwards. An instance that uses `forward` waits a further second, in which
    * the others learn that it has left. It then closes the event streams that it passes on, after

@@ -57,7 +57,7 @@ const FIRST_BACKOFF_MS = 10_000;
 const MAX_BACKOFF_MS = 300_000;
 /** Longest back-off while all peers fail. */
 const NEEDED_BACKOFF_MS = 30_000;
-/** Time after which a trial without shards is passed. Peers of earlier releases hand over none. */
+/** Time after which a trial without shards is passed. Peers may have no shard to hand over. */
 const TRIAL_WAIT_MS = 10_000;
 /** Time after which a trial without errors is passed. It must end before balancing begins. */
 const TRIAL_MS = 30_000;

@@ -16,7 +16,7 @@ import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../trans
 import { exists, lease, modRevision, onBehalfOf, unchanged } from '../txn.ts';
 import type { Attempt, Check } from './attempt.ts';
 import { includes, longer, spanOf, type ListedRange } from './listed-range.ts';
-import { mayBeTooOld, type NumberSupport } from './number-support.ts';
+import type { NumberSupport } from './number-support.ts';
 import { isObsolete, Snapshot } from './snapshot.ts';
 import {
   amountOf,
@@ -38,11 +38,6 @@ const MAX_SHARED_BYTES = 2 ** 20;
 const LARGE_BYTES = 16 * 1024;
 /** A failed commit returns its keys up to this size, since the cluster stores that response. */
 const MAX_RETURNED_BYTES = 64 * 1024;
-/**
- * Refusals of a range condition by a node of 0.7.0 or earlier: over HTTP, and over a stream. Their
- * `details` do not tell them from an invalid prefix. Later nodes use the code ERR_FEATURE_LEVEL.
- */
-const UNKNOWN_CONDITION = /"if\[\d+\]\.(?:prefix|start)" is unknown|^target /u;
 
 export interface Conflict {
   /** State right after the failed commit. Null if the response does not have it. */
@@ -141,15 +136,15 @@ export class Commit {
     try {
       if (await withErrorOutcome('none', this.#numbers.isPresent(number, timeoutMs))) return await commit(true);
     } catch (error) {
-      if (!mayBeTooOld(error) || error.outcome !== 'none') throw error;
+      if (!KvorumError.is(error, 'ERR_FEATURE_LEVEL') || error.outcome !== 'none') throw error;
       this.#numbers.doubt();
     }
     return await commit(false);
   }
 
   /**
-   * Replaces intervals by reads, and their additions by puts: all of them for an older cluster, and
-   * otherwise those whose key needs another condition anyway. Resolves with false if a stored
+   * Replaces intervals by reads, and their additions by puts: all of them below feature level 9,
+   * and otherwise those whose key needs another condition anyway. Resolves with false if a stored
    * number is outside its interval. The attempts then run again, and know that number.
    */
   async #readNumbers(canAdd: boolean, deadline: number): Promise<boolean> {
@@ -267,12 +262,9 @@ export class Commit {
       const options = { ...run, extraMs: txnUploadMs(request), prefersBatch: true };
       return await this.#caller.run('write', options, (transport, attempt) => transport.txn(request, attempt));
     } catch (error) {
-      if (this.#ranges.size === 0 || !KvorumError.is(error)) throw error;
-      const isOldNode = error.code === 'ERR_INVALID_ARGUMENT' && UNKNOWN_CONDITION.test(error.message);
-      if (!isOldNode && error.code !== 'ERR_FEATURE_LEVEL') throw error;
+      if (this.#ranges.size === 0 || !KvorumError.is(error, 'ERR_FEATURE_LEVEL')) throw error;
       const message =
-        'a transaction that uses tx.list() and writes needs feature level 8: upgrade all nodes to 0.8.0 or ' +
-        'later, then run `kvorum upgrade --finish`';
+        'a transaction that uses tx.list() and writes needs feature level 8: run `kvorum upgrade --finish`';
       throw new KvorumError('ERR_FEATURE_LEVEL', message, { cause: error, outcome: error.outcome });
     }
   }

@@ -7,7 +7,7 @@
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
 
-/** Time after which an older cluster is asked again, since its upgrade may have finished. */
+/** Time after which a cluster below the level is asked again, since the level may have risen. */
 const ASK_AGAIN_MS = 60_000;
 
 export class NumberSupport {
@@ -33,7 +33,7 @@ export class NumberSupport {
     return this.#isPresent;
   }
 
-  /** A node has refused a commit as if it were older. The next commit asks again. */
+  /** A node has refused a commit for its feature level. The next commit asks again. */
   doubt(): void {
     this.#isPresent = false;
   }
@@ -45,12 +45,7 @@ export class NumberSupport {
       this.#isPresent = true;
     } catch (error) {
       // The commit reads and writes instead, and meets any other obstacle itself.
-      if (mayBeTooOld(error)) this.#absentUntil = this.#caller.environment.now() + ASK_AGAIN_MS;
+      if (KvorumError.is(error, 'ERR_FEATURE_LEVEL')) this.#absentUntil = this.#caller.environment.now() + ASK_AGAIN_MS;
     }
   }
-}
-
-/** A node of 0.8.0 or earlier takes an addition for an invalid argument. */
-export function mayBeTooOld(error: unknown): error is KvorumError {
-  return KvorumError.is(error, 'ERR_FEATURE_LEVEL') || KvorumError.is(error, 'ERR_INVALID_ARGUMENT');
 }

@@ -495,7 +495,7 @@ const ShardJoinAnswer = Type.Object({
   shards: count('Number of shards of the space'),
   version: spaceVersion,
   drainTimeoutMs: count('Longest time for the release of a shard'),
-  time: Type.Optional(stateTime),
+  time: stateTime,
   clockMs,
 });
 

@@ -196,7 +196,8 @@ export class FakeCluster {
   #join(request: ShardsJoinRequest): unknown {
     const { ttlMs = 5000, drainTimeoutMs = DRAIN_TIMEOUT_MS } = request;
     const lease = this.join(request, ttlMs);
-    return { lease, ttlMs, shards: SHARDS, version: this.version, drainTimeoutMs };
+    const time = this.#time.now();
+    return { lease, ttlMs, shards: SHARDS, version: this.version, drainTimeoutMs, time, clockMs: time };
   }
 
   #renew(member: Member): void {

@@ -249,7 +249,8 @@ test.for(['owner', 'other'] as const)(
         response.writeHead(200, STREAM).write('first ');
         await goOn.promise;
       }
-      response.end(await started.owner.instance.entities<string>({ prefix: 'chats/' }).update('42', () => 'stored'));
+      const { instance } = started.handled.at(-1) === 'other' && url !== '/stream' ? started.other : started.owner;
+      response.end(await instance.entities<string>({ prefix: 'chats/' }).update('42', () => 'stored'));
     });
     const { owner, other, space } = started;
     const gateway = node.client();

@@ -382,21 +382,3 @@ test('syncs report the work per second of each shard, once the instance has coun
   expect(reports.at(-1)).toEqual({});
   for (const units of [-1, NaN, 1e308]) expect(() => shards[0]!.countWork(units)).toThrow('units must be a number');
 });
-
-test('a node of an older version refuses the loads, and the sync is repeated without them', async () => {
-  const made = sharding();
-  const { instance } = await joined(made);
-  made.cluster.grant(17, instance.lease);
-  await made.time.pass(2000);
-  await instance.run(keyOf(17), () => undefined);
-  const answers: boolean[] = [];
-  made.node.always('shardsSync', ({ request }) => {
-    const { loads } = request as ShardsSyncRequest;
-    answers.push(loads === undefined);
-    if (loads !== undefined) return fails('ERR_INVALID_ARGUMENT', 'none', { field: 'loads' })({ request } as never);
-    return { ttlMs: 5000, time: 0, version: 1, owned: [], draining: [] };
-  });
-  await made.time.pass(10_000);
-  expect(answers.slice(0, 2)).toEqual([false, true]);
-  expect(instance.signal.aborted).toBe(false);
-});

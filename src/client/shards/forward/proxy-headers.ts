@@ -6,7 +6,7 @@ import type { IncomingMessage } from 'node:http';
  * send it.
  */
 const FORWARDED_HEADER = 'kvorum-forwarded';
-/** Marker that counts for every space. Instances of 0.7.0 send no other. */
+/** Marker that counts for every space. A request gets it if another space has admitted it. */
 const ANY_SPACE = '1';
 
 /** Headers that concern one connection. This instance has answered `Expect`, and drops trailers. */
