@@ -1,19 +1,31 @@
 /** Rule for the signal of a call that shares its commit: of a transaction, or of an update. */
 import { reasonOf } from '../../base/environment.ts';
+import { invariant } from '../../errors.ts';
+
+/**
+ * - `pending`: the call runs or waits, and has had no effect.
+ * - `taken`: the call is part of a commit that has no outcome yet. A conflict puts it back.
+ * - `answered`: the caller has its result or its error. This phase is final.
+ */
+export type CallPhase = 'pending' | 'taken' | 'answered';
 
 export interface SharingCall {
   readonly signal?: AbortSignal | undefined;
-  /** The call is part of a commit that has no outcome yet. */
-  isTaken: boolean;
+  phase: CallPhase;
   answer(outcome: { readonly error: unknown }): void;
 }
 
+export function markTaken(call: SharingCall): void {
+  invariant(call.phase !== 'answered', 'no commit takes a call that has its answer');
+  call.phase = 'taken';
+}
+
 export function putBack(call: SharingCall): void {
-  call.isTaken = false;
+  if (call.phase === 'taken') call.phase = 'pending';
   dropIfAborted(call);
 }
 
 /** A taken call waits for its outcome, so that the reason of a signal always means "no effect". */
 export function dropIfAborted(call: SharingCall): void {
-  if (call.signal?.aborted === true && !call.isTaken) call.answer({ error: reasonOf(call.signal) });
+  if (call.signal?.aborted === true && call.phase === 'pending') call.answer({ error: reasonOf(call.signal) });
 }

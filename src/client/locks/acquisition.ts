@@ -16,7 +16,7 @@
  */
 import { DEFAULT_TTL_MS } from '../../api/client-limits.ts';
 import { isTransient, withErrorOutcome } from '../../base/retry.ts';
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest, LockInfo } from '../transport/api.ts';
 import type { Calls } from '../calls/caller.ts';
 import type { RunOptions } from '../calls/open-call.ts';
@@ -46,6 +46,14 @@ export interface HoldCalls extends GrantCalls {
   release(transport: ClientTransport, grant: Pick<Grant, 'name' | 'token'>, attempt: Attempt): Promise<unknown>;
 }
 
+/**
+ * - `asking`: the caller waits for a grant.
+ * - `held`: the caller has the grant.
+ * - `lost`: the handle has ended, but the grant may still exist. The caller can still release it.
+ * - `ended`: the acquisition has failed, or its grant was released or is gone.
+ */
+type Phase = 'asking' | 'held' | 'lost' | 'ended';
+
 export class Acquisition {
   readonly calls: HoldCalls;
   /** Options with which the caller asks the cluster. */
@@ -63,7 +71,7 @@ export class Acquisition {
   /** Claims of an idempotency key, and of a lease that was made for this lock. */
   readonly #others: (GrantClaim | null)[] = [];
   #ttlMs: number;
-  #isGranted = false;
+  #phase: Phase = 'asking';
 
   constructor(context: ClientContext, options: AcquireOptions, calls: HoldCalls) {
     const { lease, once } = options;
@@ -142,8 +150,9 @@ export class Acquisition {
   }
 
   granted({ lease, ttlMs }: Grant): void {
+    invariant(this.#phase === 'asking', 'an acquisition gets one grant');
+    this.#phase = 'held';
     this.#ttlMs = ttlMs;
-    this.#isGranted = true;
     // Claim the lease that was made for this lock too: a program can pass `lock.lease` to another
     // call for the same name, which must not get the same grant.
     if (this.#claim === null) this.#others.push(this.#take(lease, this.#context.holds));
@@ -157,11 +166,14 @@ export class Acquisition {
     if (isUntouched) this.#claim?.drop();
     else this.#leave(0);
     // The caller may repeat its idempotency key.
-    if (!this.#isGranted) this.#dropOthers();
+    if (this.#phase === 'asking') this.#dropOthers();
+    this.#phase = 'ended';
   }
 
   /** Frees all claims at once, since the grant no longer exists in the cluster. */
   drop(): void {
+    invariant(this.#phase !== 'asking', 'a grant ends only after it was given');
+    this.#phase = 'ended';
     this.#claim?.drop();
     this.#dropOthers();
   }
@@ -171,12 +183,17 @@ export class Acquisition {
    * over only after the lock delay.
    */
   lose({ token }: Grant): void {
+    invariant(this.#phase !== 'asking', 'a grant is lost only after it was given');
+    // A listener of another lock of the same set may have released this lock meanwhile.
+    if (this.#phase === 'held') this.#phase = 'lost';
     if (this.#claim !== null) this.#claim.spentToken = token;
     this.#leave(this.calls.delayMs);
   }
 
   /** Releases the grant: see `releaseOrExpire`. */
   release(grant: Grant, endsBy: number): Promise<void> {
+    invariant(this.#phase === 'held' || this.#phase === 'lost', 'a grant is released once');
+    this.#phase = 'ended';
     if (this.#claim !== null) this.#claim.spentToken = grant.token;
     this.#leave(0);
     return releaseOrExpire(this.#context, endsBy, async (transport, attempt) => {

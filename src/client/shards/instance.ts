@@ -451,10 +451,8 @@ export class InstanceHandle implements ShardInstance {
     return true;
   }
 
-  /** The shard is on its way to this instance. */
   #isAcquiring(shard: number): boolean {
-    const ownership = this.#shards.get(shard);
-    return ownership !== undefined && !ownership.isOpen && !ownership.isDraining;
+    return this.#shards.get(shard)?.isAcquiring === true;
   }
 
   async #awaitShard(shard: number, { timeoutMs }: RunOptions): Promise<void> {

@@ -29,12 +29,12 @@ export class OwnedShards {
 
   /** Ownerships that do not drain, also those that are being acquired. */
   get held(): readonly Ownership[] {
-    return [...this.#ownerships.values()].filter(({ isDraining }) => !isDraining);
+    return [...this.#ownerships.values()].filter(({ isStopping }) => !isStopping);
   }
 
   /** Whether a shard drains, and is not released yet. */
   get hasDrains(): boolean {
-    return this.#ownerships.values().some(({ isDraining, isHeld }) => isDraining && isHeld);
+    return this.#ownerships.values().some(({ isStopping, isHeld }) => isStopping && isHeld);
   }
 
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
@@ -48,7 +48,7 @@ export class OwnedShards {
     for (const grant of draining) {
       listed.add(grant.shard);
       const ownership = this.#start(grant, lease, options);
-      if (ownership === null || ownership.isDraining) continue;
+      if (ownership === null || ownership.isStopping) continue;
       ownership.drain();
       hasDrains = true;
     }

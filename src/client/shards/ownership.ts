@@ -1,5 +1,5 @@
 /**
- * One ownership of a shard in this process, from the grant to the release:
+ * One ownership of a shard in this process, from the grant to the release. Its phases are:
  *
  * 1. acquiring: an earlier ownership ends here, then `onAcquire` runs until it succeeds.
  * 2. open: calls are accepted.
@@ -7,13 +7,13 @@
  *    `onAcquire` runs.
  * 4. ended: the shard is released.
  *
- * The loss of the lease leads from each step to the last one. Functions that run by then still
+ * The loss of the lease leads from each phase to the last one. Functions that run by then still
  * finish, with `signal` aborted. Invariant: each successful `onAcquire` has exactly one end.
  */
 import { Backoff } from '../../base/backoff.ts';
 import { leaseNow, pause, type ClientEnvironment } from '../../base/environment.ts';
 import { runAt } from '../locks/lease-timer.ts';
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
@@ -47,6 +47,8 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions, Stre
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
 
+type Phase = 'acquiring' | 'open' | 'draining' | 'ended';
+
 export class Ownership implements Shard {
   readonly space: string;
   readonly scope: string;
@@ -59,8 +61,8 @@ export class Ownership implements Shard {
   readonly #lost = new AbortController();
   readonly #drainBegan = Promise.withResolvers<void>();
   readonly #acquired = Promise.withResolvers<void>();
-  #isOpen = false;
-  /** Thrown by `guard`. */
+  #phase: Phase = 'acquiring';
+  /** Thrown by `guard` in the phase `ended`. */
   #error: KvorumError | null = null;
   /** Start and deadline of the drain, as times of `leaseNow`. */
   #drainedAt = Infinity;
@@ -89,8 +91,9 @@ export class Ownership implements Shard {
     return this.#draining.signal;
   }
 
-  get isDraining(): boolean {
-    return this.#draining.signal.aborted;
+  /** True from the start of the drain on, and after a loss. */
+  get isStopping(): boolean {
+    return this.#phase === 'draining' || this.#phase === 'ended';
   }
 
   get signal(): AbortSignal {
@@ -112,15 +115,21 @@ export class Ownership implements Shard {
     this.#options.meter.count(this.number, checkUnits(units));
   }
 
+  /** True while the shard is on its way to this instance. */
+  get isAcquiring(): boolean {
+    this.#checkDeadline();
+    return this.#phase === 'acquiring';
+  }
+
   /** True while new calls and requests are accepted. */
   get isOpen(): boolean {
     this.#checkDeadline();
-    return this.#isOpen;
+    return this.#phase === 'open';
   }
 
   /** Like `isOpen`, but also during a drain that waits for an admitted request. */
   get isServing(): boolean {
-    return this.isOpen || (this.#admissions.isAwaited && !this.#isDistrusted);
+    return this.isOpen || (this.#phase === 'draining' && this.#admissions.isAwaited && !this.#isDistrusted);
   }
 
   /** The memory of this owner may differ from its database. */
@@ -151,6 +160,7 @@ export class Ownership implements Shard {
 
   /** Makes a drain wait for the handler of a request. Only while `isOpen`. */
   admit(request: AdmittedRequest, admitting: Set<object>): void {
+    invariant(this.#phase === 'open', 'only an open shard admits a request');
     request.ended.throwIfAborted();
     const end = this.#beginWork();
     admitting.add(this);
@@ -167,11 +177,13 @@ export class Ownership implements Shard {
 
   /** True until the cluster is informed that the work on the shard has stopped. */
   get isHeld(): boolean {
-    return this.#error === null;
+    return this.#phase !== 'ended';
   }
 
-  /** Runs `call`, which a drain waits for. Only while `isServing`. */
+  /** Runs `call`, which a drain waits for. In a drain, only for work that the drain waits for. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
+    const isNested = this.#phase === 'draining' && this.#calls > 0;
+    invariant(this.#phase === 'open' || isNested, 'no call begins after the last call of a drain');
     const end = this.#beginWork();
     this.#options.meter.count(this.number, 1);
     try {
@@ -185,7 +197,8 @@ export class Ownership implements Shard {
 
   /** Stops new calls, and releases the shard when the running ones have ended. Starts the timer. */
   drain(): void {
-    if (this.#draining.signal.aborted) return;
+    if (this.isStopping) return;
+    this.#phase = 'draining';
     const { environment, drainTimeoutMs } = this.#options;
     this.#drainedAt = leaseNow(environment);
     this.#deadline = this.#drainedAt + safePart(drainTimeoutMs);
@@ -196,10 +209,10 @@ export class Ownership implements Shard {
 
   /** Ends the ownership, which the cluster has ended or may have ended. */
   lose(reason: string): void {
-    if (this.#error !== null) return;
+    if (this.#phase === 'ended') return;
+    this.#phase = 'ended';
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
     this.#cancelDeadline();
-    this.#isOpen = false;
     this.#admissions.lose();
     // First, so that a listener of `draining` can tell a handoff from a loss.
     this.#lost.abort(this.#error);
@@ -222,7 +235,6 @@ export class Ownership implements Shard {
   }
 
   #stopWork(): void {
-    this.#isOpen = false;
     this.#acquired.resolve();
     this.#drainBegan.resolve();
     this.#draining.abort();
@@ -230,14 +242,14 @@ export class Ownership implements Shard {
   }
 
   #checkDeadline(): void {
-    if (this.#error !== null) return;
+    if (this.#phase === 'ended') return;
     if (leaseNow(this.#options.environment) >= this.#deadline)
       this.#release('was not released within its drain timeout');
     else if (!this.#options.isLeaseAlive()) this.lose('was lost with the lease of the instance');
   }
 
   #release(reason: string): void {
-    if (this.#error !== null) return;
+    if (this.#phase === 'ended') return;
     this.lose(reason);
     this.#options.release({ shard: this.number, token: this.token });
   }
@@ -290,7 +302,7 @@ export class Ownership implements Shard {
     const call = async (): Promise<EndOfWork | null> => {
       // The wait may have been longer than the lease.
       this.#checkDeadline();
-      return this.#draining.signal.aborted ? null : await onAcquire(this);
+      return this.isStopping ? null : await onAcquire(this);
     };
     for (;;) {
       try {
@@ -306,8 +318,9 @@ export class Ownership implements Shard {
 
   #open(): void {
     this.#checkDeadline();
-    if (this.#draining.signal.aborted) return;
-    this.#isOpen = true;
+    if (this.#phase !== 'acquiring') return;
+    invariant(this.#calls === 0, 'no call runs before its shard is open');
+    this.#phase = 'open';
     this.#acquired.resolve();
   }
 

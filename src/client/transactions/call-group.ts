@@ -23,7 +23,6 @@ export interface Call extends TransactionCall, Omit<SharingCall, 'signal'> {
   /** Attempt that is under way, or else the last one. */
   current: Attempt | null;
   footprint: Footprint;
-  isAnswered: boolean;
   conflicts: number;
   /** Number of its conflicts when the call was found to be starving. */
   starvedAt: number;

@@ -75,7 +75,9 @@ export class LoserProtection {
    */
   mustSettle(group: Group, conflicts: number): boolean {
     const claims = this.#claims;
-    const disturbs = (call: Call): boolean => call.isTaken && claims.losersOf(call.footprint).includes(group);
+    // The commit of a call that has timed out may still be on its way.
+    const disturbs = (call: Call): boolean =>
+      call.phase !== 'pending' && claims.losersOf(call.footprint).includes(group);
     const { loser } = group;
     if (conflicts !== loser?.starvedAt || !isSlow(loser)) return false;
     return [...claims.groups.keys()].some(({ calls }) => calls.some(disturbs));
@@ -101,7 +103,7 @@ export class LoserProtection {
   #waitForChanger(call: Call): Promise<void> | undefined {
     const group = this.#claims
       .changersOf(call.footprint)
-      .find((each) => !each.changer!.isAnswered && !this.#blockersOf(call).includes(each));
+      .find((each) => each.changer!.phase !== 'answered' && !this.#blockersOf(call).includes(each));
     if (group === undefined) return undefined;
     const { attemptMs, result } = group.changer!;
     const waitMs = Math.min(this.#spareMs(call), Math.max(SLOW_MS, 2 * attemptMs));
@@ -120,7 +122,7 @@ export class LoserProtection {
     if (call.signal !== undefined) return undefined;
     return this.#claims.losersOf(call.footprint).find((group) => {
       const loser = group.loser!;
-      if (loser.isAnswered || changedName(loser, this.#hopeless) !== undefined) return false;
+      if (loser.phase === 'answered' || changedName(loser, this.#hopeless) !== undefined) return false;
       // A shorter wait only moves the write into a later attempt, which the loser may need.
       const neededMs = this.#isEnding(loser) ? this.#leftMs(loser) : loser.attemptMs;
       return neededMs <= this.#spareMs(call) && !this.#blockersOf(call).includes(group);

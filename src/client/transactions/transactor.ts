@@ -19,9 +19,9 @@
 import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
-import { KvorumError } from '../../errors.ts';
+import { invariant, KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
-import { dropIfAborted, putBack } from '../calls/sharing-call.ts';
+import { dropIfAborted, markTaken, putBack } from '../calls/sharing-call.ts';
 import { Attempt } from './attempt.ts';
 import {
   changedName,
@@ -94,8 +94,7 @@ export class Transactor {
       last: null,
       current: null,
       footprint: { reads: [], prefixes: [], numbers: [], puts: [], additions: [] },
-      isTaken: false,
-      isAnswered: false,
+      phase: 'pending',
       conflicts: 0,
       starvedAt: Infinity,
       attemptMs: 0,
@@ -105,8 +104,8 @@ export class Transactor {
       awaited: new Set(),
       maxGroup: MAX_GROUP,
       answer: (outcome) => {
-        if (call.isAnswered) return;
-        call.isAnswered = true;
+        if (isAnswered(call)) return;
+        call.phase = 'answered';
         this.#count--;
         cancel();
         // A function that hangs must not count as running.
@@ -132,20 +131,20 @@ export class Transactor {
       return this.#snapshot;
     });
     await runAttempt(call, attempt);
-    if (call.isAnswered) return;
+    if (isAnswered(call)) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
     const wait = this.#protection.giveWay(call);
     if (wait !== undefined) {
       await wait;
-      if (call.isAnswered) return;
+      if (isAnswered(call)) return;
     }
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
       const adding = this.#claims.adderOf(call.footprint);
       if (adding !== undefined && admits(adding, call)) this.#add(adding, call);
       else {
-        call.isTaken = true;
+        markTaken(call);
         this.#open(call, attempt.snapshot);
       }
     } else if (other === undefined && admits(blocker, call)) this.#add(blocker, call);
@@ -160,7 +159,7 @@ export class Transactor {
   #dispatch(calls: readonly Call[]): void {
     let shared: Group | undefined;
     for (const call of calls) {
-      if (call.isAnswered) continue;
+      if (isAnswered(call)) continue;
       const wait = this.#protection.giveWay(call);
       if (wait !== undefined) {
         void wait.then(() => this.#dispatch([call]));
@@ -246,12 +245,12 @@ export class Transactor {
   async #execute(group: Group, snapshot: Snapshot, isFirst: boolean): Promise<Commit> {
     const commit = new Commit(this.#caller, this.#numbers, snapshot);
     const take = (call: Call): void => {
-      call.isTaken = true;
+      markTaken(call);
       group.calls.push(call);
     };
     const calls: Call[] = [];
     for (const call of group.calls.splice(0)) {
-      if (call.isAnswered) continue;
+      if (isAnswered(call)) continue;
       if (isFirst && commit.leavesUnchanged(call.last!) && commit.add(call.last!)) take(call);
       else calls.push(call);
     }
@@ -259,12 +258,12 @@ export class Transactor {
     await prefetch(snapshot, calls);
     const endsAt = this.#environment.now() + SLOW_MS;
     for (let call = calls.shift(); call !== undefined; call = calls.shift()) {
-      if (call.isAnswered) continue;
+      if (isAnswered(call)) continue;
       // The shared clock misses a computation beside other functions, and a slow loser must show.
       const clock = call.conflicts > 0 ? new FunctionClock(this.#environment) : this.#clock;
       const attempt = new Attempt(clock, call, () => snapshot, commit.writes);
       if (!(await this.#runUnlessSlow(call, attempt))) break;
-      if (call.isAnswered) continue;
+      if (isAnswered(call)) continue;
       if (attempt.isObsolete || !commit.add(attempt)) {
         calls.unshift(call);
         break;
@@ -286,7 +285,7 @@ export class Transactor {
     return new Promise((resolve) => {
       let isLeft = false;
       const look = (): void => {
-        isLeft = attempt.stopwatch.ms >= limitMs || call.isAnswered;
+        isLeft = attempt.stopwatch.ms >= limitMs || isAnswered(call);
         if (isLeft) resolve(false);
         else cancel = this.#environment.after(SLOW_MS, look);
       };
@@ -307,6 +306,10 @@ export class Transactor {
     // A shared request lasts as long as its most patient caller.
     const timeoutMs = Math.max(1, ...calls.map(({ deadline }) => deadline - sentAt));
     try {
+      invariant(
+        calls.every(({ phase }) => phase !== 'pending'),
+        'no signal may drop a call whose commit is sent',
+      );
       const conflict =
         commit.writes.size === 0 ? null : await commit.send(timeoutMs, conflicts > 1 || calls.length > 1);
       if (conflict === null) {
@@ -386,6 +389,11 @@ async function prefetch(snapshot: Snapshot, calls: readonly Call[]): Promise<voi
   await Promise.allSettled(reads);
 }
 
+/** A timeout or a signal may answer a call at each `await`. */
+function isAnswered({ phase }: Call): boolean {
+  return phase === 'answered';
+}
+
 function namesOf({ last }: Call): string[] {
   return [...last!.keys, ...last!.ranges.keys()];
 }
@@ -440,11 +448,11 @@ function answerCommitted(call: Call, revision: number | null): void {
 }
 
 function tooLate(call: Call): KvorumError {
-  const { timeoutMs, isTaken, contended, conflicts } = call;
+  const { timeoutMs, phase, contended, conflicts } = call;
   const reason = conflicts > 0 ? `it had ${conflicts} conflicts with other writers of` : 'it has waited for';
   const where = contended === undefined ? '' : `: ${reason} ${JSON.stringify(contended)}`;
   return new KvorumError('ERR_TIMEOUT', `the transaction has not ended within ${timeoutMs} ms${where}`, {
-    outcome: isTaken && mayHaveEffect(call) ? 'unknown' : 'none',
+    outcome: phase === 'taken' && mayHaveEffect(call) ? 'unknown' : 'none',
     details: contended === undefined ? {} : { key: contended },
   });
 }

@@ -11,7 +11,7 @@ import { Backoff } from '../../base/backoff.ts';
 import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { dropIfAborted, putBack, type SharingCall } from '../calls/sharing-call.ts';
+import { dropIfAborted, markTaken, putBack, type SharingCall } from '../calls/sharing-call.ts';
 import { decoded, encoded, type Codec } from '../codec.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
@@ -75,9 +75,10 @@ export class ChangeQueues {
       change: inContextOfCaller(request.change),
       original: request.change,
       deadline: this.#environment.now() + timeoutMs,
-      isTaken: false,
+      phase: 'pending',
       answer: (answer) => {
         if (!queue.delete(call)) return;
+        call.phase = 'answered';
         this.#count--;
         cancel();
         signal?.removeEventListener('abort', onAbort);
@@ -209,7 +210,7 @@ async function applyAll(
       isChanged ||= call.replace === true || !isEqual(bytes, before.bytes);
       next = { bytes, contentType: call.codec.contentType, lease: bytes && before.lease, isChanged };
     }
-    call.isTaken = true;
+    markTaken(call);
     answers.set(call, answer);
     handledBytes += size;
   }
@@ -256,8 +257,8 @@ function checkResult(result: unknown): unknown {
   throw invalidOption('change', 'must be synchronous, since it may run again: await before or after the update');
 }
 
-function tooLate({ key, timeoutMs, isTaken, change }: Call): KvorumError {
-  const outcome = isTaken && change !== null ? 'unknown' : 'none';
+function tooLate({ key, timeoutMs, phase, change }: Call): KvorumError {
+  const outcome = phase === 'taken' && change !== null ? 'unknown' : 'none';
   const what = `the ${change === null ? 'read' : 'update'} of ${JSON.stringify(key)}`;
   return new KvorumError('ERR_TIMEOUT', `${what} has not ended within ${timeoutMs} ms`, { outcome });
 }

@@ -34,7 +34,7 @@ export const transactions = inArea('transactions', [
     file: TRANSACTOR,
     about: 'No error rests on a write that is not committed.',
     find: 'take(call);\n      this.#claim',
-    replace: "if ('error' in attempt.outcome) call.answer(attempt.outcome);\n take(call);\n      this.#claim",
+    replace: "if ('error' in attempt.outcome) call.answer(attempt.outcome);\n else take(call);\n      this.#claim",
   },
   {
     name: 'transact-commits-after-a-throw',
@@ -124,7 +124,7 @@ export const transactions = inArea('transactions', [
     name: 'transact-waits-for-a-hanging-function',
     file: TRANSACTOR,
     about: 'A transaction that times out fails alone.',
-    find: 'isLeft = attempt.stopwatch.ms >= limitMs || call.isAnswered;',
+    find: 'isLeft = attempt.stopwatch.ms >= limitMs || isAnswered(call);',
     replace: '',
   },
   {
@@ -152,7 +152,7 @@ export const transactions = inArea('transactions', [
     name: 'transact-aborts-after-sending',
     file: 'src/client/calls/sharing-call.ts',
     about: 'An aborted transaction has had no effect.',
-    find: ' && !call.isTaken)',
+    find: " && call.phase === 'pending')",
     replace: ')',
   },
   {

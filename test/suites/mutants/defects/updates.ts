@@ -62,7 +62,7 @@ export const updates = inArea('shards', [
     name: 'update-aborts-after-sending',
     file: 'src/client/calls/sharing-call.ts',
     about: 'An aborted update has had no effect.',
-    find: ' && !call.isTaken)',
+    find: " && call.phase === 'pending')",
     replace: ')',
   },
   {
