@@ -104,9 +104,7 @@ function divide(history: readonly HistoryOperation[], model: Model): [string | n
     // The operation certainly did not happen.
     if (operation.fail === true && !model.keepsFailed) return;
     const key = model.byKey ? operation.key : null;
-    const part = parts.get(key);
-    if (part === undefined) parts.set(key, [operation]);
-    else part.push(operation);
+    parts.getOrInsert(key, []).push(operation);
   });
   for (const part of parts.values()) part.sort((a, b) => a.call - b.call);
   return [...parts].sort(([, a], [, b]) => a.length - b.length);

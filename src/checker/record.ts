@@ -84,9 +84,7 @@ export function checkRecord(
     // In many recordings a failed operation has no return, and it has no place in any order.
     if (operation.return === null) return;
     const client = `${typeof operation.client} ${operation.client}`;
-    const own = byClient.get(client);
-    if (own === undefined) byClient.set(client, [index]);
-    else own.push(index);
+    byClient.getOrInsert(client, []).push(index);
   });
   for (const own of byClient.values()) {
     const ordered = own.toSorted((a, b) => byTime(history[a], history[b]));

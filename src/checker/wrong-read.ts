@@ -24,9 +24,7 @@ export function wrongRead(operations: readonly HistoryOperation[], init: unknown
   const built = operations.some(({ op }) => op === 'append') ? new BuiltValues(operations, init) : null;
   const add = (value: unknown, write: Write) => {
     const text = canonicalText(value);
-    const list = writes.get(text);
-    if (list === undefined) writes.set(text, [write]);
-    else list.push(write);
+    writes.getOrInsert(text, []).push(write);
   };
   add(init, { operation: null, call: -Infinity, return: -Infinity });
   const certain: Write[] = [];

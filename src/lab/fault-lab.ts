@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { durationMs, type Duration } from '../base/duration-option.ts';
 import { cleanVariable } from '../base/user-input.ts';
-import { KvorumError } from '../errors.ts';
+import { invalid, KvorumError } from '../errors.ts';
 import { Random } from '../testing/random.ts';
 import { lagNode, loseAnswers } from './faults/aimed-faults.ts';
 import { FaultLog } from './faults/fault-log.ts';
@@ -17,7 +17,6 @@ import {
   checkCommand,
   checkNames,
   checkRun,
-  invalid,
   LAB_OPTIONS,
   nameOf,
   SERVICE_OPTIONS,

@@ -1,6 +1,6 @@
 /** Checks the options of the lab. A misspelt option must not turn into a run that proves less. */
 import { isModelName, MODELS } from '../checker/index.ts';
-import { KvorumError } from '../errors.ts';
+import { invalid } from '../errors.ts';
 import type { FaultLabOptions, LabRunOptions, LabServiceOptions } from './lab-api.ts';
 import type { ListedNemesis } from './types.ts';
 
@@ -30,10 +30,6 @@ const RUN_OPTIONS: Names<LabRunOptions> = {
   isRefusal: 1,
   out: 1,
 };
-
-export function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
-}
 
 export function checkNames(options: object, known: object): void {
   const unknown = Object.keys(options).find((name) => !Object.hasOwn(known, name));

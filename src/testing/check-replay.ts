@@ -74,7 +74,7 @@ export async function checkReplay(main: SimProcessMain<unknown>, file: string | 
 }
 
 function parseExport(bytes: Uint8Array, file: string): RunsExport {
-  const invalid = (cause?: unknown): KvorumError =>
+  const incomplete = (cause?: unknown): KvorumError =>
     new KvorumError('ERR_INVALID_ARGUMENT', `${file} is not a complete output of kvorum kit export`, {
       cause,
       details: { option: 'file' },
@@ -83,10 +83,10 @@ function parseExport(bytes: Uint8Array, file: string): RunsExport {
   try {
     parsed = JSON.parse(legacyHookDecode(bytes)) as Partial<RunsExport> | null;
   } catch (error) {
-    throw invalid(error);
+    throw incomplete(error);
   }
-  if (parsed?.format !== 1 || typeof parsed.service !== 'string' || !Array.isArray(parsed.runs)) throw invalid();
-  if (!parsed.runs.every(isRun)) throw invalid();
+  if (parsed?.format !== 1 || typeof parsed.service !== 'string' || !Array.isArray(parsed.runs)) throw incomplete();
+  if (!parsed.runs.every(isRun)) throw incomplete();
   return parsed as RunsExport;
 }
 

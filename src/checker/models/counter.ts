@@ -87,11 +87,6 @@ class CounterMachine implements Machine {
   }
 
   #state(value: number): number {
-    let state = this.#states.get(value);
-    if (state === undefined) {
-      state = this.#values.push(value) - 1;
-      this.#states.set(value, state);
-    }
-    return state;
+    return this.#states.getOrInsertComputed(value, () => this.#values.push(value) - 1);
   }
 }

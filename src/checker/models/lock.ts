@@ -204,11 +204,6 @@ class TokenMachine implements Machine {
 
   #number(state: TokenState): number {
     const text = `${state.holder} ${state.granted} ${state.accepted} ${state.unanswered}`;
-    let number = this.#numbers.get(text);
-    if (number === undefined) {
-      number = this.#states.push(state) - 1;
-      this.#numbers.set(text, number);
-    }
-    return number;
+    return this.#numbers.getOrInsertComputed(text, () => this.#states.push(state) - 1);
   }
 }

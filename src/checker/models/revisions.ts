@@ -102,9 +102,7 @@ class RevisionCheck {
       const change = write?.changes[0];
       if (write === null || change === undefined) {
         if (operation.op !== 'get' && operation.return === null) {
-          const list = this.#unseen.get(operation.key);
-          if (list === undefined) this.#unseen.set(operation.key, [operation]);
-          else list.push(operation);
+          this.#unseen.getOrInsert(operation.key, []).push(operation);
         }
         continue;
       }
@@ -126,9 +124,7 @@ class RevisionCheck {
       return bad(reason, [other.operation, operation]);
     }
     this.#byRevision.set(revision, write);
-    const writes = this.#byKey.get(operation.key);
-    if (writes === undefined) this.#byKey.set(operation.key, [write]);
-    else writes.push(write);
+    this.#byKey.getOrInsert(operation.key, []).push(write);
     return null;
   }
 

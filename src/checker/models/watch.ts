@@ -250,12 +250,7 @@ class WrittenEvents {
 }
 
 function at<V>(map: Map<number, Map<string, V>>, revision: number): Map<string, V> {
-  let inner = map.get(revision);
-  if (inner === undefined) {
-    inner = new Map();
-    map.set(revision, inner);
-  }
-  return inner;
+  return map.getOrInsertComputed(revision, () => new Map());
 }
 
 function isSame(a: Change, b: Change): boolean {

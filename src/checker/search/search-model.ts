@@ -53,8 +53,6 @@ function pick(operations: readonly HistoryOperation[], indexes: readonly number[
 export function classNumbers(names: readonly string[]): number[] {
   const numbers = new Map<string, number>();
   return names.map((name) => {
-    const number = numbers.get(name) ?? numbers.size;
-    numbers.set(name, number);
-    return number;
+    return numbers.getOrInsertComputed(name, () => numbers.size);
   });
 }

@@ -65,12 +65,7 @@ export class SetMachine implements Machine {
 
   #number(elements: Elements): number {
     const text = elements.join(' ');
-    let number = this.#numbers.get(text);
-    if (number === undefined) {
-      number = this.#states.push(elements) - 1;
-      this.#numbers.set(text, number);
-    }
-    return number;
+    return this.#numbers.getOrInsertComputed(text, () => this.#states.push(elements) - 1);
   }
 }
 

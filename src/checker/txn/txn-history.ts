@@ -117,11 +117,7 @@ export class TxnHistory {
   }
 
   #addAppend(append: Append): void {
-    let elements = this.appends.get(append.key);
-    if (elements === undefined) {
-      elements = new Map();
-      this.appends.set(append.key, elements);
-    }
+    const elements = this.appends.getOrInsertComputed(append.key, () => new Map());
     if (elements.has(append.element)) {
       const message = `${append.element} is appended to ${append.key} a second time: then reads do not tell the order`;
       throw recordError('not-of-model', message, { index: append.txn.number });

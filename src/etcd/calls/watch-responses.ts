@@ -25,9 +25,7 @@ const listParts = new WeakMap<BatchPart, ListPart<Event>>();
 const sharedEvents = new WeakMap<WatchEvent, Event>();
 
 export function sharedEventOf(event: WatchEvent): Event {
-  let message = sharedEvents.get(event);
-  if (message === undefined) sharedEvents.set(event, (message = encodedOnce(eventOf(event))));
-  return message;
+  return sharedEvents.getOrInsertComputed(event, () => encodedOnce(eventOf(event)));
 }
 
 function eventOf({ type, entry, prev }: WatchEvent): Event {

@@ -29,8 +29,7 @@ function cellz(context: RequestContext): void {
 async function listOf(server: ServerContext): Promise<CellList> {
   const own = await probeOf(server);
   if (own === null) return { index: null, cells: [] };
-  const survey = surveys.get(server) ?? new CellSurvey(server.options.cells ?? []);
-  surveys.set(server, survey);
+  const survey = surveys.getOrInsertComputed(server, () => new CellSurvey(server.options.cells ?? []));
   return { index: own.index, cells: await survey.states(own) };
 }
 

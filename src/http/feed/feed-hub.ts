@@ -195,12 +195,7 @@ export class FeedHub {
 const hubs = new WeakMap<KvorumNode, FeedHub>();
 
 export function feedHubOf(node: KvorumNode): FeedHub {
-  let hub = hubs.get(node);
-  if (hub === undefined) {
-    hub = new FeedHub(node);
-    hubs.set(node, hub);
-  }
-  return hub;
+  return hubs.getOrInsertComputed(node, () => new FeedHub(node));
 }
 
 function namesOf({ members }: ClusterStats): string {

@@ -69,10 +69,7 @@ export class ChunkedSink implements Sink {
 }
 
 function chunkOf(event: Uint8Array): Buffer {
-  let chunk = chunks.get(event);
-  if (chunk === undefined) {
-    chunk = Buffer.concat([Buffer.from(`${event.length.toString(16)}\r\n`), event, CRLF]);
-    chunks.set(event, chunk);
-  }
-  return chunk;
+  return chunks.getOrInsertComputed(event, () =>
+    Buffer.concat([Buffer.from(`${event.length.toString(16)}\r\n`), event, CRLF]),
+  );
 }

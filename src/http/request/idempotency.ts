@@ -46,33 +46,33 @@ export function onceOf(request: IncomingMessage): Once | undefined {
     // Node.js joins repeated headers by a comma, which may also be part of a key. `headersDistinct`
     // reads all headers a second time, so it is used only then.
     if (headers[name]?.includes(',') === true && (request.headersDistinct[name]?.length ?? 1) > 1)
-      throw invalid(name, 'was given twice');
+      throw invalidHeader(name, 'was given twice');
   }
   if (key !== undefined) {
     const other = session ?? sequence ?? unanswered;
-    if (other !== undefined) throw invalid('idempotency-key', 'cannot be combined with Kvorum-Session');
+    if (other !== undefined) throw invalidHeader('idempotency-key', 'cannot be combined with Kvorum-Session');
     if (typeof key !== 'string' || !KEY.test(key)) {
-      throw invalid('idempotency-key', 'must be 1 to 255 printable ASCII characters');
+      throw invalidHeader('idempotency-key', 'must be 1 to 255 printable ASCII characters');
     }
     return { key };
   }
-  if (typeof session !== 'string') throw invalid('kvorum-session', 'is missing');
-  if (!isId(session)) throw invalid('kvorum-session', 'must be the id of a lease');
-  if (sequence === undefined) throw invalid('kvorum-sequence', 'is missing');
+  if (typeof session !== 'string') throw invalidHeader('kvorum-session', 'is missing');
+  if (!isId(session)) throw invalidHeader('kvorum-session', 'must be the id of a lease');
+  if (sequence === undefined) throw invalidHeader('kvorum-sequence', 'is missing');
   const number = numberOf('kvorum-sequence', sequence);
   const lowestUnanswered = unanswered === undefined ? 1 : numberOf('kvorum-unanswered', unanswered);
   if (lowestUnanswered > number) {
-    throw invalid('kvorum-unanswered', 'must not be above Kvorum-Sequence, which has no answer yet');
+    throw invalidHeader('kvorum-unanswered', 'must not be above Kvorum-Sequence, which has no answer yet');
   }
   return { session, sequence: number, lowestUnanswered };
 }
 
 function numberOf(header: string, text: string | string[]): number {
   const number = typeof text === 'string' && NUMBER.test(text) ? Number(text) : Number.NaN;
-  if (!Number.isSafeInteger(number)) throw invalid(header, 'must be a whole number, at least 1');
+  if (!Number.isSafeInteger(number)) throw invalidHeader(header, 'must be a whole number, at least 1');
   return number;
 }
 
-function invalid(header: string, reason: string): KvorumError {
+function invalidHeader(header: string, reason: string): KvorumError {
   return new KvorumError('ERR_INVALID_ARGUMENT', `header ${header} ${reason}`, { details: { header } });
 }

@@ -15,13 +15,13 @@ const TOO_LONG = `is longer than ${MAX_NAME_BYTES} bytes`;
  * nameOfSegment('orders%2F42'); // 'orders/42'
  */
 export function nameOfSegment(segment: string): string {
-  if (segment === '') throw invalid('is empty');
-  if (segment.includes('#')) throw invalid('has a bare "#": send it as %23');
+  if (segment === '') throw invalidName('is empty');
+  if (segment.includes('#')) throw invalidName('has a bare "#": send it as %23');
   const name = decodePercent(segment);
-  if (name === null) throw invalid('is not percent-encoded UTF-8');
+  if (name === null) throw invalidName('is not percent-encoded UTF-8');
   // Proxies that normalize paths would turn it into another resource.
-  if (name === '.' || name === '..') throw invalid('must not be "." or ".."');
-  if (Buffer.byteLength(name) > MAX_NAME_BYTES) throw invalid(TOO_LONG);
+  if (name === '.' || name === '..') throw invalidName('must not be "." or ".."');
+  if (Buffer.byteLength(name) > MAX_NAME_BYTES) throw invalidName(TOO_LONG);
   return name;
 }
 
@@ -47,7 +47,7 @@ export function withoutTildes(target: string, queryAt: number): string {
 /** Decodes the name of a shard space. Throws ERR_INVALID_ARGUMENT. */
 export function spaceOfSegment(segment: string): string {
   const space = nameOfSegment(segment);
-  if (Buffer.byteLength(space) > MAX_SPACE_BYTES) throw invalid(`is longer than ${MAX_SPACE_BYTES} bytes`);
+  if (Buffer.byteLength(space) > MAX_SPACE_BYTES) throw invalidName(`is longer than ${MAX_SPACE_BYTES} bytes`);
   return space;
 }
 
@@ -63,6 +63,6 @@ export function idOfSegment(segment: string): string {
   throw new KvorumError('ERR_INVALID_ARGUMENT', 'the lease id in the path must be decimal digits');
 }
 
-function invalid(reason: string): KvorumError {
+function invalidName(reason: string): KvorumError {
   return new KvorumError('ERR_INVALID_ARGUMENT', `the name in the path ${reason}`);
 }

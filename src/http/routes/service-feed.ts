@@ -114,12 +114,7 @@ class Feed {
   latestEvent(passing: boolean): SharedEvent {
     this.#catchUp();
     if (this.#failure !== null) throw this.#failure.thrown;
-    let event = this.#events.get(passing);
-    if (event === undefined) {
-      event = this.#eventOf(this.#instances.view(passing), 1);
-      this.#events.set(passing, event);
-    }
-    return event;
+    return this.#events.getOrInsertComputed(passing, () => this.#eventOf(this.#instances.view(passing), 1));
   }
 
   /**
@@ -251,11 +246,7 @@ export async function openServiceSource(
   passing: boolean,
   options: CallOptions,
 ): Promise<EventSource> {
-  let all = feeds.get(node);
-  if (all === undefined) {
-    all = new Feeds(node);
-    feeds.set(node, all);
-  }
+  const all = feeds.getOrInsertComputed(node, () => new Feeds(node));
   const shared = all;
   const start = textToKey(servicePrefix(name));
   const permission = await admitToShared(accessOf(node), () => [needRange('read', start, prefixEnd(start))]);

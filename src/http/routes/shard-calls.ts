@@ -57,8 +57,7 @@ const NAMES = new WeakMap<KvorumNode, Map<string, string>>();
 const MAX_NAMES = 10_000;
 
 export function rememberInstance(node: KvorumNode, lease: string, name: string): void {
-  let names = NAMES.get(node);
-  if (names === undefined) NAMES.set(node, (names = new Map()));
+  const names = NAMES.getOrInsertComputed(node, () => new Map());
   names.set(lease, name);
   if (names.size <= MAX_NAMES) return;
   for (const oldest of names.keys()) {

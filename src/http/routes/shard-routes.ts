@@ -127,12 +127,7 @@ function getShardMap(context: RequestContext): void {
 const frames = new WeakMap<ShardUpdate, Buffer>();
 
 function frameOf(update: ShardUpdate): Buffer {
-  let frame = frames.get(update);
-  if (frame === undefined) {
-    frame = encodeEvent(`data: ${JSON.stringify(update)}\n\n`);
-    frames.set(update, frame);
-  }
-  return frame;
+  return frames.getOrInsertComputed(update, () => encodeEvent(`data: ${JSON.stringify(update)}\n\n`));
 }
 
 function getOwner(context: RequestContext): void {

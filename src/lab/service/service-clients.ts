@@ -231,9 +231,13 @@ export class ServiceClients implements ActingWorkload {
   }
 
   #tallyOf(op: string): Tally {
-    const tally = this.tallies.get(op) ?? { succeeded: 0, refused: 0, unknown: 0, assertions: 0, lastError: null };
-    this.tallies.set(op, tally);
-    return tally;
+    return this.tallies.getOrInsertComputed(op, () => ({
+      succeeded: 0,
+      refused: 0,
+      unknown: 0,
+      assertions: 0,
+      lastError: null,
+    }));
   }
 
   #validate(operation: Operation): void {

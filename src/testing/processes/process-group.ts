@@ -64,9 +64,7 @@ export class ProcessGroup {
   }
 
   postgresOf(pglite: Pglite): SimPostgres {
-    const server = this.#servers.get(pglite) ?? new SimPostgres(pglite, this.surroundings.time);
-    this.#servers.set(pglite, server);
-    return server;
+    return this.#servers.getOrInsertComputed(pglite, () => new SimPostgres(pglite, this.surroundings.time));
   }
 
   noteEffect(text: string): void {
