@@ -178,7 +178,7 @@ function answerMethods(context: RequestContext, methods: readonly string[], pref
   }
   const allow = methods.join(', ');
   if (preflight) {
-    context.sendNothing(204, context.server.preflightHeaders(allow));
+    context.reply.sendNothing(204, context.server.preflightHeaders(allow));
     return;
   }
   const error = new KvorumError('ERR_METHOD_NOT_ALLOWED', `this resource supports only ${allow}`, {

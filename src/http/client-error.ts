@@ -33,7 +33,7 @@ export function answerClientError(serverContext: ServerContext, thrown: NodeJS.E
   }
   const { error, status } = describe(serverContext, thrown);
   const { last, reading } = connection;
-  if (reading !== null && !reading.arrived) {
+  if (reading !== null && !reading.request.complete) {
     // The head of the request was valid, so its own context answers. The connection closes, because
     // the start of the next request is unknown.
     reading.fail(error, ['Connection', 'close']);

@@ -1,5 +1,5 @@
 /** State of a client connection. */
-import type { ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 
@@ -8,10 +8,9 @@ import type { Caller } from '../api/access.ts';
 
 /** Reader of a request body that has not arrived completely. */
 export interface BodyReader {
+  readonly request: IncomingMessage;
   /** Called if the connection closes before the end of the body. */
   hangUp(): void;
-  /** True if the whole body has arrived. It may not have been read yet. */
-  readonly arrived: boolean;
   /** Called if the rest of the body does not arrive, or is not HTTP. */
   fail(error: unknown, headers?: string[]): void;
 }

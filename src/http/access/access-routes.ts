@@ -32,7 +32,7 @@ function putAccess(context: RequestContext): void {
   const condition = conditionOf(context.request.headers);
   if (condition?.type === 'exists') throw new KvorumError('ERR_INVALID_ARGUMENT', 'If-Match must be the ETag of a GET');
   const ifRevision = condition === undefined ? undefined : condition.type === 'absent' ? 0 : condition.revision;
-  context.readJson(
+  context.body.readJson(
     (value) => objectOf(value, ''),
     (self, policy) =>
       self.settle(accessIn(self).apply(policy, { ...callOptions(self, timeout), ifRevision }), answerPolicy),
@@ -42,14 +42,14 @@ function putAccess(context: RequestContext): void {
 function answerPolicy(context: RequestContext, answer: AccessAnswer): void {
   const headers = ['Content-Type', 'application/json', 'X-Content-Type-Options', 'nosniff'];
   headers.push('ETag', `"${answer.revision}"`);
-  context.send(200, headers, null, Buffer.from(JSON.stringify(answer), 'utf8'));
+  context.reply.send(200, headers, null, Buffer.from(JSON.stringify(answer), 'utf8'));
 }
 
 function createToken(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  context.readJson(parseTokenRequest, (self, { name, ttl }) =>
+  context.body.readJson(parseTokenRequest, (self, { name, ttl }) =>
     self.settle(accessIn(self).createToken(name, { ...callOptions(self, timeout), ttlMs: ttl }), (_, token) =>
-      self.sendJson(201, JSON.stringify(token)),
+      self.reply.sendJson(201, JSON.stringify(token)),
     ),
   );
 }
@@ -57,7 +57,7 @@ function createToken(context: RequestContext): void {
 function revokeToken(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const revoked = accessIn(context).revoke(context.segment(TOKENS), callOptions(context, timeout));
-  context.settle(revoked, (self, answer) => self.sendJson(200, JSON.stringify(answer)));
+  context.settle(revoked, (self, answer) => self.reply.sendJson(200, JSON.stringify(answer)));
 }
 
 function getCaller(context: RequestContext): void {
@@ -66,7 +66,7 @@ function getCaller(context: RequestContext): void {
   const caller = policy === null ? null : currentCaller();
   const rules = caller === null ? null : (policy?.principals[caller.name] ?? null);
   const answer = { principal: caller?.name ?? null, tokenId: caller?.tokenId ?? null };
-  context.sendJson(200, JSON.stringify({ ...answer, enforce: policy?.enforce ?? false, rules }));
+  context.reply.sendJson(200, JSON.stringify({ ...answer, enforce: policy?.enforce ?? false, rules }));
 }
 
 const COMMON = { ...READS, tag: 'operations' } as const;

@@ -22,7 +22,7 @@ function cellz(context: RequestContext): void {
   context.query({});
   context.settle(probeOf(context.server), (self, probe) => {
     if (probe === null) self.fail(new KvorumError('ERR_NOT_FOUND', 'the cluster of this node is no cell'));
-    else self.sendJson(200, JSON.stringify(probe));
+    else self.reply.sendJson(200, JSON.stringify(probe));
   });
 }
 
@@ -35,7 +35,7 @@ async function listOf(server: ServerContext): Promise<CellList> {
 
 function listCells(context: RequestContext): void {
   context.query(READS.query);
-  context.settle(listOf(context.server), (self, list) => self.sendJson(200, JSON.stringify(list)));
+  context.settle(listOf(context.server), (self, list) => self.reply.sendJson(200, JSON.stringify(list)));
 }
 
 export const CELL_ROUTES: readonly Route[] = [

@@ -15,7 +15,7 @@ function page(context: RequestContext): void {
   if (files === null || !/\btext\/html\b/iu.test(context.request.headers.accept ?? '')) {
     const body = Buffer.from('The HTTP API is described at /docs, for programs at /openapi.json.\n');
     const headers = ['Location', '/docs', 'Content-Type', 'text/plain; charset=utf-8', 'Vary', 'Accept'];
-    context.send(302, [...headers, 'X-Content-Type-Options', 'nosniff'], null, body);
+    context.reply.send(302, [...headers, 'X-Content-Type-Options', 'nosniff'], null, body);
     return;
   }
   if (files.isOutdated) {
@@ -26,7 +26,7 @@ function page(context: RequestContext): void {
   const policy = policyOf(context.server.node.cluster().members);
   const headers = ['Content-Type', HTML, 'Content-Security-Policy', policy, 'Vary', 'Accept'];
   headers.push('X-Content-Type-Options', 'nosniff', 'Referrer-Policy', 'no-referrer', 'X-Frame-Options', 'DENY');
-  context.send(200, headers, null, Buffer.from(files.page, 'utf8'));
+  context.reply.send(200, headers, null, Buffer.from(files.page, 'utf8'));
 }
 
 function file(context: RequestContext): void {
@@ -38,7 +38,7 @@ function file(context: RequestContext): void {
   const accepted = context.request.headers['accept-encoding'] ?? '';
   const isGzipped = gzipped !== null && /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/iu.test(accepted);
   if (isGzipped) headers.push('Content-Encoding', 'gzip');
-  context.send(200, headers, null, isGzipped ? gzipped : bytes);
+  context.reply.send(200, headers, null, isGzipped ? gzipped : bytes);
 }
 
 function filesOf({ server }: RequestContext): ConsoleFiles | null {

@@ -7,6 +7,7 @@ import { VisibleDetails } from '../../node/api/access/visible-details.ts';
 import { currentCaller, runAs } from '../../node/platform/caller.ts';
 import { decodePercent } from '../request/percent.ts';
 import { invalidOption, text, TIMEOUT } from '../request/query.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { READS, type Route } from '../request/route.ts';
 import { agentRulesOf, type NodeAccess } from '../../api/access.ts';
@@ -40,7 +41,7 @@ function openFeed(context: RequestContext): void {
     typeof last === 'string' && last !== ''
       ? positionOf(last, wanted.filter(({ name }) => name !== 'events').length)
       : null;
-  context.settle(openSource(context.server, wanted, position), (self, source) => self.stream(source));
+  context.settle(openSource(context.server, wanted, position), (self, source) => sendStream(self, source));
 }
 
 async function openSource(

@@ -31,10 +31,10 @@ export class Pass<Route extends ServedRoute = ServedRoute> {
   readonly startedAt = performance.now();
   readonly connection: Connection;
   readonly load: RequestLoad;
+  readonly route: Route;
   /** Null: nothing restricts the caller. */
   caller: Caller | null = null;
   protected readonly server: ServerContext;
-  protected readonly route: Route;
   readonly #socket: Socket;
   readonly #method: string;
   /** Source of the calls; null without an audit log. */

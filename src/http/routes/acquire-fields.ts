@@ -39,5 +39,5 @@ export function holderOf({ lease, token }: { readonly lease?: string; readonly t
 
 export function answerAcquired(context: RequestContext, answer: LockAnswer): void {
   const { name, token, lease, ttlMs } = answer;
-  context.sendWritten(200, JSON.stringify({ name, token, lease, ttlMs }), answer);
+  context.reply.sendWritten(200, JSON.stringify({ name, token, lease, ttlMs }), answer);
 }

@@ -13,7 +13,7 @@ function enterBarrier(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const call = mutationOptions(context, timeout);
-  context.readJson(parseEnter, (self, party) => {
+  context.body.readJson(parseEnter, (self, party) => {
     checkAcquire(self, party);
     self.settle(self.server.node.barriers.enter(name, { ...call, ...party }), answerAcquired);
   });
@@ -23,7 +23,7 @@ function getBarrier(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const barrier = context.server.node.barriers.get(nameIn(context, PREFIX), callOptions(context, timeout));
   context.settle(barrier, (self, { name, parties, entered }) =>
-    self.sendJson(200, JSON.stringify({ name, parties, entered })),
+    self.reply.sendJson(200, JSON.stringify({ name, parties, entered })),
   );
 }
 

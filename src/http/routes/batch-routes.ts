@@ -46,7 +46,7 @@ interface CheckedCall {
 
 function serveBatch(context: RequestContext): void {
   const { priority = false } = context.query(QUERY);
-  context.readJson(parseBatch, (self, { calls }) => {
+  context.body.readJson(parseBatch, (self, { calls }) => {
     if (calls.length === 0) throw invalidField('calls', 'is empty');
     // A malformed batch has no effect, so no call begins before all are checked.
     const checked = calls.map((call, at) => checkCall(self, call, `calls[${at}]`, priority));
@@ -57,7 +57,7 @@ function serveBatch(context: RequestContext): void {
     for (const [at, { route, handle, request, body }] of checked.entries()) {
       const answer = (given: BatchedAnswer): void => {
         answers[at] = given;
-        if (--unanswered === 0) self.sendJson(200, JSON.stringify({ answers }));
+        if (--unanswered === 0) self.reply.sendJson(200, JSON.stringify({ answers }));
       };
       self.openPart(route, request, { body, isFirst: at === 0, answer }).begin(handle);
     }

@@ -19,23 +19,23 @@ function getCluster(context: RequestContext): void {
   // The command line dates tokens by this header, and the clock of this machine may be wrong.
   const { clockMs } = cluster;
   if (clockMs !== undefined) headers.push('Date', new Date(clockMs).toUTCString());
-  context.send(200, headers, cluster.revision, Buffer.from(JSON.stringify(cluster), 'utf8'));
+  context.reply.send(200, headers, cluster.revision, Buffer.from(JSON.stringify(cluster), 'utf8'));
 }
 
 function transferLeadership(context: RequestContext): void {
   const { timeout = DEFAULT_TIMEOUT_MS } = context.query(QUERY);
-  context.readJson(transferRequest, (self, { to }) => {
+  context.body.readJson(transferRequest, (self, { to }) => {
     const done = self.server.node.transferLeadership(to, { timeoutMs: timeout, signal: self.signal });
-    self.settle(done, (_, { leader }) => self.sendJson(200, JSON.stringify({ leader })));
+    self.settle(done, (_, { leader }) => self.reply.sendJson(200, JSON.stringify({ leader })));
   });
 }
 
 function finishUpgrade(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  context.readOptionalJson(parseNothing, (self) => {
+  context.body.readOptionalJson(parseNothing, (self) => {
     const finished = self.server.node.members.upgrade(callOptions(self, timeout));
     self.settle(finished, (_, { featureLevel, changed }) =>
-      self.sendJson(200, JSON.stringify({ featureLevel, changed })),
+      self.reply.sendJson(200, JSON.stringify({ featureLevel, changed })),
     );
   });
 }

@@ -42,7 +42,7 @@ function listCounters(context: RequestContext): void {
   const { consistency, timeout, prefix, after, limit = MAX_PAGE } = context.query(LIST_QUERY);
   const options = { ...callOptions(context, timeout), consistency, prefix, limit, after: after || undefined };
   context.settle(context.server.node.inspect.counters(options), (self, { counters, next, total }) =>
-    self.sendJson(200, JSON.stringify({ counters, next, total })),
+    self.reply.sendJson(200, JSON.stringify({ counters, next, total })),
   );
 }
 
@@ -50,20 +50,22 @@ function addToCounter(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseAdd, (self, { delta = 1 }) => {
+  context.body.readJson(parseAdd, (self, { delta = 1 }) => {
     self.settle(self.server.node.counters.add(name, delta, options), answerCounter);
   });
 }
 
 function answerCounter(context: RequestContext, answer: CounterAnswer): void {
   const { name, value } = answer;
-  context.sendWritten(200, JSON.stringify({ name, value }), answer);
+  context.reply.sendWritten(200, JSON.stringify({ name, value }), answer);
 }
 
 function deleteCounter(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const gone = context.server.node.counters.delete(nameIn(context, PREFIX), mutationOptions(context, timeout));
-  context.settle(gone, (self, answer) => self.sendWritten(200, JSON.stringify({ deleted: answer.deleted }), answer));
+  context.settle(gone, (self, answer) =>
+    self.reply.sendWritten(200, JSON.stringify({ deleted: answer.deleted }), answer),
+  );
 }
 
 export const COUNTER_ROUTES: readonly Route[] = [

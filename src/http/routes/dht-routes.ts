@@ -67,7 +67,7 @@ function putValue(context: RequestContext): void {
   const options: Open<DhtPutOptions> = searchOptions(context, query);
   if (query.ttl !== undefined) options.ttlMs = query.ttl;
   const key = nameIn(context, '/v1/dht/values/');
-  context.readBody((self, body) =>
+  context.body.read((self, body) =>
     self.settle(self.server.node.dht.put(key, body, options), (_, { seq, stored, refused, ...report }) =>
       answer(self, { key, seq, stored, refused, ...reportJson(report) }),
     ),
@@ -101,7 +101,7 @@ function lookUpNode(context: RequestContext): void {
 }
 
 function answer(context: RequestContext, body: object): void {
-  context.sendJson(200, JSON.stringify(body));
+  context.reply.sendJson(200, JSON.stringify(body));
 }
 
 /** Returns the JSON of a search report. Steps are included only if they were recorded. */

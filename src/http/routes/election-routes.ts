@@ -5,6 +5,7 @@ import { callParser } from '../openapi/body-fields.ts';
 import type { ElectionInfo } from '../../api/coordination.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import { encodeEvent } from '../request/event-stream.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
@@ -31,7 +32,7 @@ function campaign(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const call = mutationOptions(context, timeout);
-  context.readJson(parseCampaign, (self, candidate) => {
+  context.body.readJson(parseCampaign, (self, candidate) => {
     checkAcquire(self, candidate);
     self.settle(self.server.node.elections.campaign(name, { ...call, ...candidate }), answerAcquired);
   });
@@ -41,9 +42,9 @@ function proclaim(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseProclaim, (self, body) => {
+  context.body.readJson(parseProclaim, (self, body) => {
     self.settle(self.server.node.elections.proclaim(name, body, options), (_, answer) =>
-      self.sendWritten(200, '{"proclaimed":true}', answer),
+      self.reply.sendWritten(200, '{"proclaimed":true}', answer),
     );
   });
 }
@@ -52,9 +53,9 @@ function resign(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseResign, (self, body) => {
+  context.body.readJson(parseResign, (self, body) => {
     self.settle(self.server.node.elections.resign(name, body, options), (_, answer) =>
-      self.sendWritten(200, JSON.stringify({ resigned: answer.resigned }), answer),
+      self.reply.sendWritten(200, JSON.stringify({ resigned: answer.resigned }), answer),
     );
   });
 }
@@ -63,7 +64,7 @@ function getElection(context: RequestContext): void {
   const { consistency, timeout } = context.query(GET_QUERY);
   const options = { ...callOptions(context, timeout), consistency };
   const election = context.server.node.elections.get(nameIn(context, PREFIX), options);
-  context.settle(election, (self, info) => self.sendJson(200, electionJson(info)));
+  context.settle(election, (self, info) => self.reply.sendJson(200, electionJson(info)));
 }
 
 function electionJson({ name, leader, value, token }: ElectionInfo): string {
@@ -78,7 +79,10 @@ function observeElection(context: RequestContext): void {
   const options = needingLeader(callOptions(context, timeout));
   const observation = context.server.node.elections.observe(nameIn(context, PREFIX), options);
   context.settle(firstOf(observation), (self, first) =>
-    self.stream(new ObservationSource(observation, first, (info) => encodeEvent(`data: ${electionJson(info)}\n\n`))),
+    sendStream(
+      self,
+      new ObservationSource(observation, first, (info) => encodeEvent(`data: ${electionJson(info)}\n\n`)),
+    ),
   );
 }
 

@@ -16,7 +16,7 @@ function getStats(context: RequestContext): void {
   const options: Open<StatsOptions> = callOptions(context, timeout);
   if (latest) options.series = false;
   context.settle(context.server.node.inspect.stats(options), (self, stats) =>
-    self.sendJson(200, JSON.stringify(stats)),
+    self.reply.sendJson(200, JSON.stringify(stats)),
   );
 }
 
@@ -31,7 +31,7 @@ function listEvents(context: RequestContext): void {
   const { timeout, ...query } = context.query(EVENTS_QUERY);
   const options: EventsOptions = { ...callOptions(context, timeout), ...query };
   context.settle(context.server.node.inspect.events(options), (self, { events, next }) =>
-    self.sendJson(200, JSON.stringify({ events, next })),
+    self.reply.sendJson(200, JSON.stringify({ events, next })),
   );
 }
 
@@ -44,7 +44,7 @@ function getRevision(context: RequestContext): void {
   const { time, timeout } = context.query(REVISION_QUERY);
   if (time === undefined) throw invalidOption('time', 'is missing');
   context.settle(context.server.node.inspect.revisionAt(time, callOptions(context, timeout)), (self, { revision }) =>
-    self.sendJson(200, JSON.stringify({ revision })),
+    self.reply.sendJson(200, JSON.stringify({ revision })),
   );
 }
 
@@ -66,7 +66,7 @@ function getUsage(context: RequestContext): void {
     ...(delimiter !== undefined && { delimiter: keyOfOption(delimiter, keyEncoding) }),
   });
   context.settle(usage, (self, { largest, ...totals }) =>
-    self.sendJson(200, `{${fieldsOf(totals)},"largest":[${largest.map(prefixJson).join(',')}]}`),
+    self.reply.sendJson(200, `{${fieldsOf(totals)},"largest":[${largest.map(prefixJson).join(',')}]}`),
   );
 }
 

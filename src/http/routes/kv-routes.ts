@@ -126,7 +126,7 @@ function listVersions(context: RequestContext, key: Key, query: QueryOf<typeof G
   const options = { ...callOptions(context, timeout), consistency: asked, limit };
   context.settle(context.server.node.inspect.versions(key, options), (self, answer) => {
     const { revision: at, compactedRevision, versions, more } = answer;
-    self.sendJson(
+    self.reply.sendJson(
       200,
       JSON.stringify({ revision: at, compactedRevision, versions: versions.map(versionJson), more }),
       at,
@@ -152,13 +152,13 @@ function answerGet(context: RequestContext, { entry, revision: storeRevision }: 
   const tag = etagOf(entry.modRevision, asEntry ? 'entry' : 'value');
   const noneMatch = headers['if-none-match'];
   if (noneMatch !== undefined && hasRepresentation(noneMatch, tag)) {
-    context.sendNothing(304, entryHeaders(entry, ['ETag', tag]), storeRevision);
+    context.reply.sendNothing(304, entryHeaders(entry, ['ETag', tag]), storeRevision);
     return;
   }
   const type = asEntry ? ENTRY_TYPE : headerSafe(entry.contentType);
   const answerHeaders = entryHeaders(entry, ['Content-Type', type, 'ETag', tag]);
-  if (asEntry) context.send(200, answerHeaders, storeRevision, Buffer.from(entryJson(entry), 'utf8'));
-  else context.sendValue(answerHeaders, storeRevision, asBuffer(entry.value));
+  if (asEntry) context.reply.send(200, answerHeaders, storeRevision, Buffer.from(entryJson(entry), 'utf8'));
+  else context.reply.sendValue(answerHeaders, storeRevision, asBuffer(entry.value));
 }
 
 /**
@@ -222,14 +222,14 @@ function putKey(context: RequestContext): void {
   const { node } = context.server;
   const { ttl } = query;
   if (ttl === undefined) {
-    context.readBody((self, body) => self.settle(node.put(key, body, options), answerPut));
+    context.body.read((self, body) => self.settle(node.put(key, body, options), answerPut));
     return;
   }
   if (options.lease !== undefined) throw invalidOption('ttl', 'cannot be combined with "lease"');
   if (once !== undefined && !('key' in once)) {
     throw invalidOption('ttl', 'cannot be combined with Kvorum-Session: grant a lease, and put the key with it');
   }
-  context.readBody((self, body) => self.settle(putFor(context.server, ttl, key, body, options), answerPut));
+  context.body.read((self, body) => self.settle(putFor(context.server, ttl, key, body, options), answerPut));
 }
 
 /** Puts a key that is deleted after its TTL, unless it is put again. */
@@ -258,11 +258,11 @@ function answerPut(context: RequestContext, answer: PutAnswer): void {
   const headers = ['Content-Type', JSON_TYPE, 'ETag', etagOf(written)];
   if (answer.replayed === true) headers.push(...REPLAYED);
   if (before === undefined) {
-    context.send(200, headers, written, `{"revision":${written},"created":${created}}`);
+    context.reply.send(200, headers, written, `{"revision":${written},"created":${created}}`);
     return;
   }
   const json = `{"revision":${written},"created":${created},"prev":${before === null ? 'null' : entryJson(before)}}`;
-  context.send(200, headers, written, Buffer.from(json, 'utf8'));
+  context.reply.send(200, headers, written, Buffer.from(json, 'utf8'));
 }
 
 function deleteKey(context: RequestContext): void {
@@ -295,7 +295,7 @@ function deleteRange(context: RequestContext): void {
 function answerDelete(context: RequestContext, answer: DeleteAnswer): void {
   const { revision: written, deleted, prev: before } = answer;
   const previous = before === undefined ? '' : `,"prev":${before === null ? 'null' : entryJson(before)}`;
-  context.sendWritten(200, `{"revision":${written},"deleted":${deleted}${previous}}`, answer);
+  context.reply.sendWritten(200, `{"revision":${written},"deleted":${deleted}${previous}}`, answer);
 }
 
 // --- list ----------------------------------------------------------------------------------------
@@ -335,7 +335,7 @@ function listKeys(context: RequestContext): void {
 }
 
 function answerList(context: RequestContext, answer: ListAnswer): void {
-  context.sendEntries(listJson(answer), weightOfEntries(answer.entries), { revision: answer.revision });
+  context.reply.sendEntries(listJson(answer), weightOfEntries(answer.entries), { revision: answer.revision });
 }
 
 function* listJson({ revision: at, entries, count, nextCursor, folders }: ListAnswer): Iterable<string> {

@@ -42,9 +42,9 @@ function idOf(context: RequestContext): string {
 function grantLease(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const call = mutationOptions(context, timeout);
-  context.readJson(parseGrant, (self, lease) => {
+  context.body.readJson(parseGrant, (self, lease) => {
     self.settle(self.server.node.leases.grant({ ...call, ...lease }), (_, answer) =>
-      self.sendWritten(201, leaseAnswerJson(answer), answer),
+      self.reply.sendWritten(201, leaseAnswerJson(answer), answer),
     );
   });
 }
@@ -54,9 +54,9 @@ function renewLease(context: RequestContext): void {
   const id = idOf(context);
   // Renewals are idempotent, so the result is not used. The call refuses invalid headers.
   onceOf(context.request);
-  context.readOptionalJson(parseNothing, (self) => {
+  context.body.readOptionalJson(parseNothing, (self) => {
     self.settle(self.server.node.leases.renew(id, callOptions(self, timeout)), (_, answer) =>
-      self.sendWritten(200, leaseAnswerJson(answer), answer),
+      self.reply.sendWritten(200, leaseAnswerJson(answer), answer),
     );
   });
 }
@@ -69,7 +69,7 @@ function revokeLease(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const revoked = context.server.node.leases.revoke(idOf(context), mutationOptions(context, timeout));
   context.settle(revoked, (self, answer) => {
-    self.sendWritten(200, JSON.stringify({ revision: answer.revision, deleted: answer.deleted }), answer);
+    self.reply.sendWritten(200, JSON.stringify({ revision: answer.revision, deleted: answer.deleted }), answer);
   });
 }
 
@@ -77,7 +77,7 @@ function getLease(context: RequestContext): void {
   const { consistency, timeout } = context.query(GET_QUERY);
   const options = { ...callOptions(context, timeout), consistency };
   context.settle(context.server.node.leases.get(idOf(context), options), (self, lease) =>
-    self.sendJson(200, JSON.stringify(leaseJson(lease))),
+    self.reply.sendJson(200, JSON.stringify(leaseJson(lease))),
   );
 }
 
@@ -90,13 +90,13 @@ function listLeases(context: RequestContext): void {
   }
   if (summary) {
     const summarized = context.server.node.inspect.leases({ ...options, limit });
-    context.settle(summarized, (self, answer) => self.sendJson(200, JSON.stringify(answer)));
+    context.settle(summarized, (self, answer) => self.reply.sendJson(200, JSON.stringify(answer)));
     return;
   }
   context.settle(context.server.node.leases.list(options), (self, all) => {
     const leases = all.slice(0, limit);
     const next = leases.length === limit ? (leases.at(-1)?.id ?? null) : null;
-    self.sendJson(200, JSON.stringify({ leases: leases.map(leaseJson), next }));
+    self.reply.sendJson(200, JSON.stringify({ leases: leases.map(leaseJson), next }));
   });
 }
 

@@ -48,7 +48,7 @@ function acquireLock(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const call = mutationOptions(context, timeout);
-  context.readJson(parseAcquire, (self, lock) => {
+  context.body.readJson(parseAcquire, (self, lock) => {
     checkAcquire(self, lock);
     if (lock.mode === 'read' && lock.permits !== undefined) {
       throw invalidField('mode', 'must not be read with "permits"');
@@ -70,7 +70,7 @@ function acquireAtOnce(context: RequestContext, name: string, given: LockOptions
     throw error;
   });
   context.settle(acquired, (self, answer) =>
-    answer === null ? self.sendNothing(STATUS_SEND_ALONE, []) : answerAcquired(self, answer),
+    answer === null ? self.reply.sendNothing(STATUS_SEND_ALONE, []) : answerAcquired(self, answer),
   );
 }
 
@@ -79,9 +79,9 @@ function renewLock(context: RequestContext): void {
   const name = nameIn(context, PREFIX);
   // Renewals are idempotent, so the result is not used. The call refuses invalid headers.
   onceOf(context.request);
-  context.readJson(parseHolder, (self, body) => {
+  context.body.readJson(parseHolder, (self, body) => {
     self.settle(self.server.node.locks.renew(name, holderOf(body), callOptions(self, timeout)), (_, { ttlMs }) =>
-      self.sendJson(200, JSON.stringify({ ttlMs })),
+      self.reply.sendJson(200, JSON.stringify({ ttlMs })),
     );
   });
 }
@@ -90,9 +90,9 @@ function releaseLock(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseHolder, (self, body) => {
+  context.body.readJson(parseHolder, (self, body) => {
     self.settle(self.server.node.locks.release(name, holderOf(body), options), (_, answer) =>
-      self.sendWritten(200, JSON.stringify({ released: answer.released }), answer),
+      self.reply.sendWritten(200, JSON.stringify({ released: answer.released }), answer),
     );
   });
 }
@@ -101,7 +101,7 @@ function getLock(context: RequestContext): void {
   const { consistency, timeout } = context.query(GET_QUERY);
   const options = { ...callOptions(context, timeout), consistency };
   const lock = context.server.node.locks.get(nameIn(context, PREFIX), options);
-  context.settle(lock, (self, info) => self.sendJson(200, JSON.stringify(lockJson(info))));
+  context.settle(lock, (self, info) => self.reply.sendJson(200, JSON.stringify(lockJson(info))));
 }
 
 function listLocks(context: RequestContext): void {
@@ -121,7 +121,7 @@ function listLocks(context: RequestContext): void {
   if (after !== undefined && after !== '') options.after = after;
   if (summary) {
     const summarized = context.server.node.inspect.locks({ ...options, kind, exclude, sort, limit });
-    context.settle(summarized, (self, answer) => self.sendJson(200, JSON.stringify(answer)));
+    context.settle(summarized, (self, answer) => self.reply.sendJson(200, JSON.stringify(answer)));
     return;
   }
   for (const [option, value] of Object.entries({ kind, exclude, sort })) {
@@ -130,7 +130,7 @@ function listLocks(context: RequestContext): void {
   context.settle(context.server.node.locks.list(options), (self, all) => {
     const locks = all.slice(0, limit);
     const next = locks.length === limit ? (locks.at(-1)?.name ?? null) : null;
-    self.sendJson(200, JSON.stringify({ locks: locks.map(lockJson), next }));
+    self.reply.sendJson(200, JSON.stringify({ locks: locks.map(lockJson), next }));
   });
 }
 
@@ -157,7 +157,9 @@ function breakLock(context: RequestContext): void {
   const name = nameIn(context, PREFIX);
   const options = mutationOptions(context, timeout);
   const broken = token === undefined ? locks.break(name, options) : locks.breakHolder(name, { token }, options);
-  context.settle(broken, (self, answer) => self.sendWritten(200, JSON.stringify({ broken: answer.broken }), answer));
+  context.settle(broken, (self, answer) =>
+    self.reply.sendWritten(200, JSON.stringify({ broken: answer.broken }), answer),
+  );
 }
 
 export const LOCK_ROUTES: readonly Route[] = [

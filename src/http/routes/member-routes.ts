@@ -9,6 +9,7 @@ import type { MemberAnswer, MemberInfo, NewMember } from '../../api/kvorum-node.
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import { encodeEvent } from '../request/event-stream.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
@@ -24,7 +25,7 @@ const parseNothing = bodyParser(NOTHING);
 function listMembers(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const listed = context.server.node.members.list(callOptions(context, timeout));
-  context.settle(listed, (self, members) => self.sendJson(200, JSON.stringify({ members })));
+  context.settle(listed, (self, members) => self.reply.sendJson(200, JSON.stringify({ members })));
 }
 
 function watchMembers(context: RequestContext): void {
@@ -40,7 +41,7 @@ function watchMembers(context: RequestContext): void {
     return isKnown ? AS_KNOWN : encodeEvent(`id: ${id}\ndata: ${JSON.stringify({ members })}\n\n`);
   };
   context.settle(firstOf(observation), (self, first) =>
-    self.stream(new ObservationSource(observation, first, frameOf)),
+    sendStream(self, new ObservationSource(observation, first, frameOf)),
   );
 }
 
@@ -54,10 +55,10 @@ function idOf(members: readonly MemberInfo[]): string {
 
 function addMember(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  context.readJson(parseMember, (self, body) => {
+  context.body.readJson(parseMember, (self, body) => {
     const member: NewMember = body;
     const added = self.server.node.members.add(member, callOptions(self, timeout));
-    self.settle(added, (_, answer) => self.sendJson(201, memberJson(answer)));
+    self.settle(added, (_, answer) => self.reply.sendJson(201, memberJson(answer)));
   });
 }
 
@@ -72,7 +73,7 @@ function demoteMember(context: RequestContext): void {
 function changeRole(context: RequestContext, change: 'promote' | 'demote'): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const member = nameIn(context, PREFIX);
-  context.readOptionalJson(parseNothing, (self) => {
+  context.body.readOptionalJson(parseNothing, (self) => {
     const changed = self.server.node.members[change](member, callOptions(self, timeout));
     self.settle(changed, answerMember);
   });
@@ -81,7 +82,7 @@ function changeRole(context: RequestContext, change: 'promote' | 'demote'): void
 function replaceMember(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const member = nameIn(context, PREFIX);
-  context.readJson(parseReplacement, (self, { by }) => {
+  context.body.readJson(parseReplacement, (self, { by }) => {
     const replaced = self.server.node.members.replace(member, by, callOptions(self, timeout));
     self.settle(replaced, answerMember);
   });
@@ -91,22 +92,22 @@ function removeMember(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const member = nameIn(context, PREFIX);
   context.settle(context.server.node.members.remove(member, callOptions(context, timeout)), (self, { removed }) =>
-    self.sendJson(200, JSON.stringify({ removed })),
+    self.reply.sendJson(200, JSON.stringify({ removed })),
   );
 }
 
 function createToken(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  context.readJson(parseToken, (self, fields) => {
+  context.body.readJson(parseToken, (self, fields) => {
     const options = { ...callOptions(self, timeout), ...fields };
     self.settle(self.server.node.members.createToken(options), (_, { token, expiresMs }) =>
-      self.sendJson(201, JSON.stringify({ token, expiresMs })),
+      self.reply.sendJson(201, JSON.stringify({ token, expiresMs })),
     );
   });
 }
 
 function answerMember(context: RequestContext, answer: MemberAnswer): void {
-  context.sendJson(200, memberJson(answer));
+  context.reply.sendJson(200, memberJson(answer));
 }
 
 function memberJson({ id, name, role }: MemberAnswer): string {

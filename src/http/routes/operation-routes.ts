@@ -10,6 +10,7 @@ import { NOTHING } from '../openapi/requests.ts';
 import { processMetrics } from '../process-metrics.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
+import { sendDownload } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { CONSISTENCY, flag, texts } from '../request/query.ts';
 import { JSON_BODY_ERRORS, jsonAnswer, READS, TIMEOUT_QUERY, type Route } from '../request/route.ts';
@@ -76,7 +77,7 @@ function answerProbe(context: RequestContext, name: Probe, only: string | undefi
     (check) => `[${check.ok ? '+' : '-'}]${check.name} ${check.ok ? 'ok' : 'failed'}: ${check.detail}`,
   );
   const body = ok && !verbose ? 'ok\n' : `${[...lines, `${name} check ${ok ? 'passed' : 'failed'}`].join('\n')}\n`;
-  context.sendText(ok ? 200 : 503, body, TEXT);
+  context.reply.sendText(ok ? 200 : 503, body, TEXT);
 }
 
 function metrics(context: RequestContext): void {
@@ -84,13 +85,13 @@ function metrics(context: RequestContext): void {
   context.server.checkRole('monitor');
   const { registry } = context.server;
   context.settle(registry.metrics(), (self, body) =>
-    self.sendText(200, processMetrics(registry) + body, registry.contentType),
+    self.reply.sendText(200, processMetrics(registry) + body, registry.contentType),
   );
 }
 
 function openapi(context: RequestContext): void {
   context.query({});
-  context.sendJson(200, context.server.documents.openapi);
+  context.reply.sendJson(200, context.server.documents.openapi);
 }
 
 // The page may load only its own style sheet.
@@ -101,7 +102,7 @@ function docs(context: RequestContext): void {
   const body = Buffer.from(context.server.documents.page, 'utf8');
   const headers = ['Content-Type', 'text/html; charset=utf-8', 'Content-Security-Policy', DOCS_POLICY];
   headers.push('X-Content-Type-Options', 'nosniff', 'Referrer-Policy', 'no-referrer', 'X-Frame-Options', 'DENY');
-  context.send(200, headers, null, body);
+  context.reply.send(200, headers, null, body);
 }
 
 const SNAPSHOT_TYPE = 'application/vnd.kvorum.snapshot';
@@ -114,7 +115,7 @@ function getSnapshot(context: RequestContext): void {
     throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent and has no data: ask a member for the snapshot`);
   }
   context.settle(node.snapshot({ ...callOptions(context, timeout), consistency }), (self, snapshot) =>
-    self.download(SNAPSHOT_TYPE, 'admin', snapshot),
+    sendDownload(self, SNAPSHOT_TYPE, 'admin', snapshot),
   );
 }
 
@@ -124,8 +125,8 @@ function confirmBackup(context: RequestContext): void {
   context.query(TIMEOUT_QUERY);
   const { node } = context.server;
   if (!takesSnapshots(node)) throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent: call a member`);
-  context.readOptionalJson(parseNothing, (self) => {
-    self.settle(node.confirmBackup(), () => self.sendJson(200, '{"confirmed":true}'));
+  context.body.readOptionalJson(parseNothing, (self) => {
+    self.settle(node.confirmBackup(), () => self.reply.sendJson(200, '{"confirmed":true}'));
   });
 }
 
@@ -133,7 +134,7 @@ function listFindings(context: RequestContext): void {
   context.query(TIMEOUT_QUERY);
   const { node } = context.server;
   if (!hasFindings(node)) throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent: ask a member`);
-  context.settle(node.findings(), (self, findings) => self.sendJson(200, JSON.stringify({ findings })));
+  context.settle(node.findings(), (self, findings) => self.reply.sendJson(200, JSON.stringify({ findings })));
 }
 
 const REPORTS_TYPE = 'application/x-ndjson';
@@ -149,7 +150,7 @@ function checkDisk(context: RequestContext): void {
   const { node } = context.server;
   if (!checksDisk(node)) throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent and has no data to check`);
   context.settle(node.checkDisk(callOptions(context, timeout)), (self, check) =>
-    self.download(REPORTS_TYPE, 'monitor', {
+    sendDownload(self, REPORTS_TYPE, 'monitor', {
       revision: node.head().revision,
       file: linesOf(check.reports),
       close: () => check.close(),

@@ -16,6 +16,7 @@ import type { LeaseAnswer, MutationOptions } from '../../api/coordination.ts';
 import type { CallOptions, KvorumNode, PutOptions } from '../../api/kvorum-node.ts';
 import { bodyParser, invalidField } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
@@ -73,7 +74,7 @@ function registerInstance(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const names = namesOf(context);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseRegister, (self, body) => {
+  context.body.readJson(parseRegister, (self, body) => {
     if (body.lease !== undefined && body.ttl !== undefined) {
       throw invalidField('ttl', 'cannot be combined with "lease", which has its own');
     }
@@ -85,7 +86,7 @@ function registerInstance(context: RequestContext): void {
         : registerWith(self.server.node, names, record, body.lease, options);
     self.settle(registered, (_, answer) => {
       const { id: lease, ttlMs } = answer;
-      self.sendWritten(201, JSON.stringify({ ...names, lease, ttlMs }), answer);
+      self.reply.sendWritten(201, JSON.stringify({ ...names, lease, ttlMs }), answer);
     });
   });
 }
@@ -182,11 +183,11 @@ function reportInstance(context: RequestContext): void {
   const names = namesOf(context);
   // Reports are idempotent, so the result is not used. The call refuses invalid headers.
   onceOf(context.request);
-  context.readJson(parseReport, (self, body) => {
+  context.body.readJson(parseReport, (self, body) => {
     const { status, note = null, lease } = body;
     const changed = report(self.server.node, names, { status, note }, lease, callOptions(self, timeout));
     self.settle(changed, (_, revision) =>
-      self.sendJson(200, JSON.stringify({ ...names, status, changed: revision !== null }), revision),
+      self.reply.sendJson(200, JSON.stringify({ ...names, status, changed: revision !== null }), revision),
     );
   });
 }
@@ -238,7 +239,7 @@ function deregisterInstance(context: RequestContext): void {
   const { name, instance } = namesOf(context);
   const deleted = context.server.node.delete(instanceKey(name, instance), mutationOptions(context, timeout));
   context.settle(deleted, (self, answer) =>
-    self.sendWritten(200, JSON.stringify({ deregistered: answer.deleted > 0 }), answer),
+    self.reply.sendWritten(200, JSON.stringify({ deregistered: answer.deleted > 0 }), answer),
   );
 }
 
@@ -248,7 +249,7 @@ function listServices(context: RequestContext): void {
   const { after, limit = MAX_PAGE, consistency: asked, timeout } = context.query(LIST_QUERY);
   const options = { ...callOptions(context, timeout), ...(asked !== undefined && { consistency: asked }) };
   context.settle(readSummaries(context.server, after || null, limit, options), (self, page) =>
-    self.sendJson(200, JSON.stringify(page)),
+    self.reply.sendJson(200, JSON.stringify(page)),
   );
 }
 
@@ -269,7 +270,7 @@ function getService(context: RequestContext): void {
   const { passing: only = false, consistency: asked, timeout } = context.query(SERVICE_QUERY);
   const options = { ...callOptions(context, timeout), ...(asked !== undefined && { consistency: asked }) };
   context.settle(readInstances(context.server.node, nameOf(context), options), (self, instances) =>
-    self.sendJson(200, serviceJson(instances.view(only))),
+    self.reply.sendJson(200, serviceJson(instances.view(only))),
   );
 }
 
@@ -277,7 +278,7 @@ function watchService(context: RequestContext): void {
   const { passing: only = false, timeout } = context.query(WATCH_QUERY);
   const name = nameOf(context);
   const source = openServiceSource(context.server.node, name, only, callOptions(context, timeout));
-  context.settle(source, (self, opened) => self.stream(opened));
+  context.settle(source, (self, opened) => sendStream(self, opened));
 }
 
 export const SERVICE_ROUTES: readonly Route[] = [

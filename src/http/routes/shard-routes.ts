@@ -10,6 +10,7 @@ import { MAX_SHARDS } from '../../shard/hash.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import { encodeEvent } from '../request/event-stream.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameOfSegment, spaceOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
@@ -69,7 +70,7 @@ function instanceIn(context: RequestContext): string {
 function listSpaces(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   context.settle(context.server.node.shards.list(callOptions(context, timeout)), (self, spaces) =>
-    self.sendJson(200, JSON.stringify({ spaces })),
+    self.reply.sendJson(200, JSON.stringify({ spaces })),
   );
 }
 
@@ -77,13 +78,13 @@ function putShardSpace(context: RequestContext): void {
   const { timeout, create = true } = context.query(PUT_QUERY);
   const space = spaceIn(context);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseSpace, (self, { shards, ...settings }) => {
+  context.body.readJson(parseSpace, (self, { shards, ...settings }) => {
     if (!create && shards !== undefined) {
       throw invalidOption('create', 'must not be false with "shards": the number of shards cannot be changed');
     }
     const request = { space, shards, settings, create };
     self.settle(putSpace(self.server.node.shards, request, options), (_, answer) =>
-      self.sendWritten(answer.created ? 201 : 200, `{"created":${answer.created}}`, answer),
+      self.reply.sendWritten(answer.created ? 201 : 200, `{"created":${answer.created}}`, answer),
     );
   });
 }
@@ -91,7 +92,7 @@ function putShardSpace(context: RequestContext): void {
 function deleteSpace(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const deleted = context.server.node.shards.delete(spaceIn(context), mutationOptions(context, timeout));
-  context.settle(deleted, (self, answer) => self.sendWritten(200, `{"deleted":${answer.deleted}}`, answer));
+  context.settle(deleted, (self, answer) => self.reply.sendWritten(200, `{"deleted":${answer.deleted}}`, answer));
 }
 
 /** Stops or resumes balancing. */
@@ -100,9 +101,9 @@ function setPaused(paused: boolean): (context: RequestContext) => void {
     const { timeout } = context.query(TIMEOUT_QUERY);
     const space = spaceIn(context);
     const options = mutationOptions(context, timeout);
-    context.readOptionalJson(parseNothing, (self) => {
+    context.body.readOptionalJson(parseNothing, (self) => {
       self.settle(self.server.node.shards.configure(space, { paused }, options), (_, answer) =>
-        self.sendWritten(200, `{"paused":${paused}}`, answer),
+        self.reply.sendWritten(200, `{"paused":${paused}}`, answer),
       );
     });
   };
@@ -116,11 +117,11 @@ function getShardMap(context: RequestContext): void {
   const options = callOptions(context, timeout);
   const { shards } = context.server.node;
   if (context.request.headers.accept?.toLowerCase().includes(EVENTS) !== true) {
-    context.settle(shards.get(space, options), (self, map) => self.sendJson(200, JSON.stringify(map)));
+    context.settle(shards.get(space, options), (self, map) => self.reply.sendJson(200, JSON.stringify(map)));
     return;
   }
   const watch = shards.watch(space, needingLeader(options));
-  context.settle(firstOf(watch), (self, first) => self.stream(new ObservationSource(watch, first, frameOf)));
+  context.settle(firstOf(watch), (self, first) => sendStream(self, new ObservationSource(watch, first, frameOf)));
 }
 
 /** The node gives the same update to all watchers of a space, so it is written once. */
@@ -138,14 +139,14 @@ function getOwner(context: RequestContext): void {
     const shard = shardOfKey(key, map.shards);
     const { lease, token } = map.owners[shard]!;
     const { name = null, address = null } = map.instances.find((one) => one.lease === lease) ?? {};
-    self.sendJson(200, JSON.stringify({ shard, instance: name, lease, address, token, version: map.version }));
+    self.reply.sendJson(200, JSON.stringify({ shard, instance: name, lease, address, token, version: map.version }));
   });
 }
 
 function getShardLoads(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const loads = context.server.node.inspect.shardLoads(spaceIn(context), callOptions(context, timeout));
-  context.settle(loads, (self, answer) => self.sendJson(200, JSON.stringify(answer)));
+  context.settle(loads, (self, answer) => self.reply.sendJson(200, JSON.stringify(answer)));
 }
 
 function getShardHistory(context: RequestContext): void {
@@ -153,16 +154,16 @@ function getShardHistory(context: RequestContext): void {
   const space = spaceIn(context);
   if (shard === undefined) throw invalidOption('shard', 'is missing');
   const history = context.server.node.inspect.shardHistory(space, shard, callOptions(context, timeout));
-  context.settle(history, (self, answer) => self.sendJson(200, JSON.stringify(answer)));
+  context.settle(history, (self, answer) => self.reply.sendJson(200, JSON.stringify(answer)));
 }
 
 function moveShard(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const space = spaceIn(context);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseMove, (self, move) => {
+  context.body.readJson(parseMove, (self, move) => {
     self.settle(self.server.node.shards.move(space, move, options), (_, answer) =>
-      self.sendWritten(200, '{"moved":true}', answer),
+      self.reply.sendWritten(200, '{"moved":true}', answer),
     );
   });
 }
@@ -173,12 +174,12 @@ function joinSpace(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const space = spaceIn(context);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseJoin, (self, instance) => {
+  context.body.readJson(parseJoin, (self, instance) => {
     const name = instance.name ?? nameOfOnce(options.once);
     self.settle(self.server.node.shards.join(space, { ...options, ...instance, name }), (_, answer) => {
       const { lease, ttlMs, shards, version, drainTimeoutMs, time, clockMs } = answer;
       rememberInstance(self.server.node, lease, name);
-      self.sendWritten(
+      self.reply.sendWritten(
         201,
         JSON.stringify({ name, lease, ttlMs, shards, version, drainTimeoutMs, time, clockMs }),
         answer,
@@ -192,14 +193,14 @@ function syncInstance(context: RequestContext): void {
   const [space, name] = [spaceIn(context), instanceIn(context)];
   // Syncs are idempotent, so the result is not used. The call refuses invalid headers.
   onceOf(context.request);
-  context.readJson(parseSync, (self, request) => {
+  context.body.readJson(parseSync, (self, request) => {
     const { node } = self.server;
     const options = callOptions(self, timeout);
     const synced = checkLeaseName(node, { space, name, lease: request.lease }, options).then(() =>
       node.shards.sync(space, request, options),
     );
     self.settle(synced, (_, { ttlMs, time, clockMs, version, owned, draining }) =>
-      self.sendJson(200, JSON.stringify({ ttlMs, time, clockMs, version, owned, draining })),
+      self.reply.sendJson(200, JSON.stringify({ ttlMs, time, clockMs, version, owned, draining })),
     );
   });
 }
@@ -216,7 +217,7 @@ function leaveSpace(context: RequestContext): void {
       ? { revision: node.head().revision, left: false }
       : node.shards.leave(space, found, { ...options, ...(abandon && { abandon }) }),
   );
-  context.settle(left, (self, answer) => self.sendWritten(200, `{"left":${answer.left}}`, answer));
+  context.settle(left, (self, answer) => self.reply.sendWritten(200, `{"left":${answer.left}}`, answer));
 }
 
 const CHANGE_ERRORS = ['ERR_FEATURE_LEVEL', ...ONCE_ERRORS] as const;

@@ -15,19 +15,19 @@ function txn(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const options = mutationOptions(context, timeout);
   const { node } = context.server;
-  context.readJson(parseTxn, (self, request) => self.settle(node.txn(request, options), answerTxn));
+  context.body.readJson(parseTxn, (self, request) => self.settle(node.txn(request, options), answerTxn));
 }
 
 function answerTxn(context: RequestContext, answer: TxnAnswer): void {
-  context.sendEntries(txnAnswerJson(answer), weightOfTxnAnswer(answer), answer);
+  context.reply.sendEntries(txnAnswerJson(answer), weightOfTxnAnswer(answer), answer);
 }
 
 function compact(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseCompact, (self, { revision }) => {
+  context.body.readJson(parseCompact, (self, { revision }) => {
     self.settle(self.server.node.compact(revision, options), (_, answer) =>
-      self.sendWritten(200, `{"compactedRevision":${answer.compactedRevision}}`, answer),
+      self.reply.sendWritten(200, `{"compactedRevision":${answer.compactedRevision}}`, answer),
     );
   });
 }

@@ -17,6 +17,7 @@ import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coor
 import { callOptions, type Open } from '../request/call.ts';
 import { entryJson } from '../request/entry-json.ts';
 import { encodeEvent, type EventSource } from '../request/event-stream.ts';
+import { sendStream } from '../request/lasting-replies.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
@@ -55,7 +56,7 @@ function watchKeys(context: RequestContext): void {
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
   context.settle(context.server.node.watch(needingLeader(lazily(options))), (self, watch) =>
-    self.stream(new WatchSource(watch, group, budgetOf(self.server.node))),
+    sendStream(self, new WatchSource(watch, group, budgetOf(self.server.node))),
   );
 }
 
