@@ -3,6 +3,7 @@
  * The other writes wait, and then share a commit. Unless they fill a commit, they also wait for a
  * large commit to end, for its copy in the database, and for its runs to write again.
  */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import type { Operation, Shard } from '../../client/index.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';
@@ -28,8 +29,6 @@ const MAX_COMMITS = 2;
 const LARGE_FROM_WRITES = 4;
 /** Time for the runs of a large commit to write again: the shortest timer. */
 const RETURN_MS = 1;
-/** The cluster accepts 128 operations in a transaction. */
-const MAX_OPERATIONS = 128;
 /** Size of the values in a shared commit, in characters. */
 const MAX_LENGTH = 256 * 1024;
 /** After this time, each write is repeated on its own. */
@@ -75,7 +74,7 @@ export class WriteBatcher {
 
   get #isCommitDue(): boolean {
     if (this.#commits >= MAX_COMMITS || this.#waiting.length === 0) return false;
-    return this.#largeCommits === 0 || this.#waitingOperations >= MAX_OPERATIONS || this.#waitingLength >= MAX_LENGTH;
+    return this.#largeCommits === 0 || this.#waitingOperations >= MAX_TXN_OPERATIONS || this.#waitingLength >= MAX_LENGTH;
   }
 
   #takeBatch(): readonly WaitingWrite[] {
@@ -85,7 +84,7 @@ export class WriteBatcher {
     for (const write of this.#waiting) {
       operations += write.operations.length;
       length += lengthOf(write.operations);
-      if (count > 0 && (operations > MAX_OPERATIONS || length > MAX_LENGTH)) break;
+      if (count > 0 && (operations > MAX_TXN_OPERATIONS || length > MAX_LENGTH)) break;
       count++;
       this.#waitingOperations -= write.operations.length;
       this.#waitingLength -= lengthOf(write.operations);

@@ -3,12 +3,12 @@
  * differences, so the first copy, the copy of changes and the repetition after a crash are one
  * operation. Its memory is a few pages.
  */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { bytes, del, delPrefix, put, type Client, type Entry, type Guard, type Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 
 /** Most entries of a list. */
 export const PAGE = 1000;
-const MAX_OPERATIONS = 128;
 /** Size of a transaction, unless a single value is larger. */
 const MAX_BYTES = 512 * 1024;
 /** Size of the keys that are sorted by age together. Twice as much keeps their last shard whole. */
@@ -194,7 +194,7 @@ class Batch {
   }
 
   async add(operation: Operation<Uint8Array>, size: number): Promise<void> {
-    if (this.#operations.length === MAX_OPERATIONS || this.#bytes + size > MAX_BYTES) await this.flush();
+    if (this.#operations.length === MAX_TXN_OPERATIONS || this.#bytes + size > MAX_BYTES) await this.flush();
     this.#operations.push(operation);
     this.#bytes += size;
   }

@@ -1,4 +1,5 @@
 /** Deletes all that the kit has stored for a service or a topic in the cluster, for development. */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { del, delPrefix, json, modRevision, put, type Client, type Guard, type Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { joined, ServiceKeys, TopicKeys } from '../keys.ts';
@@ -14,8 +15,6 @@ import {
   unknownName,
 } from './known-names.ts';
 
-/** Limit on the conditions and on the writes of a transaction. */
-const MAX_OPERATIONS = 128;
 
 export interface ServiceReset {
   /** Topics in which the positions of the service are deleted. */
@@ -79,12 +78,12 @@ export async function performReset(client: Client, plan: ResetPlan): Promise<num
   const isClosed = service !== null && (await client.get(new ServiceKeys(name).moved)) !== null;
   let deleted = 0;
   // The last transaction is full, so both deletions above are in it.
-  for (let end = operations.length % MAX_OPERATIONS || MAX_OPERATIONS; end <= operations.length;) {
-    const then = operations.slice(Math.max(0, end - MAX_OPERATIONS), end);
+  for (let end = operations.length % MAX_TXN_OPERATIONS || MAX_TXN_OPERATIONS; end <= operations.length;) {
+    const then = operations.slice(Math.max(0, end - MAX_TXN_OPERATIONS), end);
     const { succeeded, responses } = await client.with(json()).txn({ if: plan.guards, then });
     if (!succeeded) throw startedMeanwhile(name, deleted);
     for (const response of responses) deleted += 'deleted' in response ? response.deleted : 0;
-    end += MAX_OPERATIONS;
+    end += MAX_TXN_OPERATIONS;
   }
   // The space of a service that has moved has another size.
   if (isClosed) await client.shards(name).delete();

@@ -2,6 +2,7 @@
  * Copies what a drained service has in its single cluster to the cells: settings, results of runs,
  * times of schedules, and its topics. No key of a cell is overwritten.
  */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { bytes, delPrefix, del, json, missing, put } from '../../client/index.ts';
 import type { Client, Entry, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
@@ -16,8 +17,6 @@ import type { ServiceTopics } from '../cells/topic-layout.ts';
 
 /** Entries that are in memory at a time. */
 const PAGE = 1000;
-/** Operations of a transaction. */
-const MAX_OPERATIONS = 128;
 /** Time for which a copied result stays. */
 const RESULT_TTL = '1d';
 
@@ -55,8 +54,8 @@ export async function deleteOtherShards({ cell, client, service }: KitContext, t
     ...topics.published.flatMap((topic) => others.map((shard) => delPrefix(new TopicKeys(topic).events(shard)))),
     ...topics.subscribed.flatMap((topic) => others.map((shard) => del(new TopicKeys(topic).position(service, shard)))),
   ];
-  for (let i = 0; i < deletions.length; i += MAX_OPERATIONS) {
-    await client.txn({ then: deletions.slice(i, i + MAX_OPERATIONS) });
+  for (let i = 0; i < deletions.length; i += MAX_TXN_OPERATIONS) {
+    await client.txn({ then: deletions.slice(i, i + MAX_TXN_OPERATIONS) });
   }
 }
 

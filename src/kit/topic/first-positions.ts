@@ -2,6 +2,7 @@
  * First positions of a subscriber. With a database, they are stored there before they are written
  * to the cluster. So a subscriber continues where it was if the cluster is new.
  */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { json, missing, put } from '../../client/index.ts';
 import { shardsOf } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
@@ -11,8 +12,6 @@ import type { StoredPosition } from './subscriber/stored-progress.ts';
 import type { LastEvent } from './topic-list.ts';
 import type { TopicDefinition } from './topic.ts';
 
-/** Conditions and writes of a transaction. */
-const MAX_OPERATIONS = 128;
 
 /** Positions by shard. */
 type Positions = ReadonlyMap<number, number>;
@@ -38,7 +37,7 @@ export async function writeFirstPositions(context: KitContext, topic: TopicDefin
       continue;
     }
     // Another instance may do the same: then the next turn finds its positions.
-    const chosen = shards.filter((shard) => !known.has(shard)).slice(0, MAX_OPERATIONS);
+    const chosen = shards.filter((shard) => !known.has(shard)).slice(0, MAX_TXN_OPERATIONS);
     await client.with(json()).txn({
       if: chosen.map((shard) => missing(keys.position(service, shard))),
       then: chosen.map((shard) => {

@@ -1,4 +1,5 @@
 /** Views and requests of operators: subscribers with their lag, parked events. */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { del, json, put, type Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { endOf, joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
@@ -11,8 +12,6 @@ import { withoutEvents } from './versions/handler-history.ts';
 
 /** Keys that are listed at a time. */
 const PAGE = 1000;
-/** Operations of a transaction. */
-const MAX_OPERATIONS = 128;
 
 export interface SubscriberInfo {
   readonly topic: string;
@@ -155,8 +154,8 @@ async function performRequests(
   const waiting = new Set(events.map(({ topic, key, position }) => keys.request(shardOf(key), topic, key, position)));
   const names = [...waiting];
   let from = Infinity;
-  for (let i = 0; i < names.length; i += MAX_OPERATIONS) {
-    const part = names.slice(i, i + MAX_OPERATIONS);
+  for (let i = 0; i < names.length; i += MAX_TXN_OPERATIONS) {
+    const part = names.slice(i, i + MAX_TXN_OPERATIONS);
     const { revision } = await client.txn({ then: part.map((name) => put(name, action)) });
     from = Math.min(from, revision + 1);
   }
@@ -198,7 +197,7 @@ async function deleteParked(client: Client, keys: ServiceKeys, topic: string): P
       if (key.slice(prefix.length).split('/')[1] === joined(topic)) names.push(key);
     }
   }
-  for (let i = 0; i < names.length; i += MAX_OPERATIONS) {
-    await client.txn({ then: names.slice(i, i + MAX_OPERATIONS).map((name) => del(name)) });
+  for (let i = 0; i < names.length; i += MAX_TXN_OPERATIONS) {
+    await client.txn({ then: names.slice(i, i + MAX_TXN_OPERATIONS).map((name) => del(name)) });
   }
 }

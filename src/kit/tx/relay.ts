@@ -16,6 +16,7 @@
  *
  * A database that has lost its last commits lacks the row at `o`: see published-rows.ts.
  */
+import { MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import { Backoff } from '../../base/backoff.ts';
 import { pause } from '../../base/environment.ts';
 import type { Codec, Guard, Operation, Shard } from '../../client/index.ts';
@@ -34,8 +35,6 @@ import { PublishedRows } from './published-rows.ts';
 import { LOOK_MS, TopicCapacity } from './topic-capacity.ts';
 import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem } from './types.ts';
 
-/** Operations of a transaction. */
-const MAX_OPERATIONS = 128;
 /** Operations that put events and remove their rows. The others are for positions and caches. */
 const MAX_PUTS = 110;
 /** After a batch with this many rows, the relay pauses, so that the next batch is large too. */
@@ -549,7 +548,7 @@ export class Relay implements ShardWork {
     if (this.#publishedRows !== null) puts.push(...this.#publishedRows.operations(rows, before));
     else if (!this.#hasPublished) puts.push(put(keys.publishedWithoutDatabase, String(last)));
     // A topic whose newest position is missing here is only looked after later.
-    puts.push(...this.#newestPositions(events).slice(0, MAX_OPERATIONS - puts.length));
+    puts.push(...this.#newestPositions(events).slice(0, MAX_TXN_OPERATIONS - puts.length));
     const { succeeded, responses } = await client.with(WRITTEN_JSON).txn(
       {
         if: [

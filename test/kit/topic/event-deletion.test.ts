@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 
+import { MAX_TXN_OPERATIONS } from '../../../src/api/client-limits.ts';
 import type { Client, Operation } from '../../../src/client/index.ts';
 import { TopicKeys } from '../../../src/kit/keys.ts';
 import {
   deletions,
   MAX_ENTRIES,
-  MAX_OPERATIONS,
   rangesOf,
   USUAL_ENTRIES,
 } from '../../../src/kit/topic/publisher/event-deletion.ts';
@@ -85,7 +85,7 @@ test('processed events are deleted in small transactions, and the others stay', 
         expect(deleted).toBeGreaterThan(0);
         expect(deleted).toBeLessThanOrEqual(isCounted ? limit : MAX_ENTRIES);
         if (isCounted) expect(entries).toBe(deleted);
-        expect(operations.length).toBeLessThanOrEqual(MAX_OPERATIONS);
+        expect(operations.length).toBeLessThanOrEqual(MAX_TXN_OPERATIONS);
       }
       expect(topic.size).toBe(chosen.reduce((sum, { count }) => sum + Math.min(count, waiting), 0));
     }),
@@ -103,7 +103,7 @@ test('a topic with few events is counted once, not for each shard', async () => 
   );
   expect(topic.counts).toBe(1);
   for await (const { operations } of deletions(topic.client, ranges, () => MAX_ENTRIES)) {
-    expect(operations.length).toBeLessThanOrEqual(MAX_OPERATIONS);
+    expect(operations.length).toBeLessThanOrEqual(MAX_TXN_OPERATIONS);
     topic.delete(operations);
   }
   expect(topic.size).toBe(shards.filter(({ count }) => count === 2).length);

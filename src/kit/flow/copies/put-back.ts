@@ -38,7 +38,7 @@ import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText, type Pa
 export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
 
 /** Operations of one commit, and the size of its values in characters. */
-const MAX_OPERATIONS = 100;
+const COMMIT_OPERATIONS = 100;
 const MAX_LENGTH = 1024 * 1024;
 
 /** Compares all runs of the shard with their copies. Rejects if the owner has to stop before. */
@@ -258,7 +258,7 @@ export async function write(owner: CopyOwner, operations: readonly Operation[]):
   let length = 0;
   for (const [i, operation] of operations.entries()) {
     length += operation.type === 'put' ? operation.value.length : 0;
-    if (i + 1 - first < MAX_OPERATIONS && length < MAX_LENGTH && i + 1 < operations.length) continue;
+    if (i + 1 - first < COMMIT_OPERATIONS && length < MAX_LENGTH && i + 1 < operations.length) continue;
     // Write as if a run ended, which makes room in a full store. Waiting for room would not help:
     // no run of the shard can end before its copies are back.
     if (!(await owner.write(operations.slice(first, i + 1), () => true))) {

@@ -2,11 +2,10 @@
  * Splits the deletion of processed events into small transactions. A node applies a transaction
  * without a pause, and new events wait meanwhile.
  */
+import { MAX_TXN_OPERATIONS } from '../../../api/client-limits.ts';
 import { delRange, type Client, type Operation } from '../../../client/index.ts';
 import type { TopicKeys } from '../../keys.ts';
 
-/** Operations of a transaction. */
-export const MAX_OPERATIONS = 128;
 /** Entries that a transaction deletes. This takes a node less than the commit itself. */
 export const USUAL_ENTRIES = 64;
 /** Like `USUAL_ENTRIES`, while the deletion is behind. This takes a node a few milliseconds. */
@@ -74,7 +73,7 @@ export async function* deletions(
       from = next;
       left -= size;
     }
-    if (operations.length === MAX_OPERATIONS || (entries > 0 && entries + left > limit())) {
+    if (operations.length === MAX_TXN_OPERATIONS || (entries > 0 && entries + left > limit())) {
       yield { operations, entries };
       operations = [];
       entries = 0;

@@ -2,6 +2,7 @@
  * TopicCleaner deletes events that all subscribers have processed and released. It works on the
  * owner of shard 0 of the publishing service.
  */
+import { MAX_TXN_OPERATIONS } from '../../../api/client-limits.ts';
 import { pause } from '../../../base/environment.ts';
 import { del, json, put, text, type Operation, type Shard } from '../../../client/index.ts';
 import { hasShard } from '../../cells/cell-place.ts';
@@ -10,7 +11,7 @@ import { TopicKeys } from '../../keys.ts';
 import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';
 import { commonPositions, readSubscribers } from '../subscriber-positions.ts';
 import { readTopic, registrationOf, type LastEvent } from '../topic-list.ts';
-import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf, USUAL_ENTRIES } from './event-deletion.ts';
+import { deletions, MAX_ENTRIES, rangesOf, USUAL_ENTRIES } from './event-deletion.ts';
 import type { EventRange, ProcessedEvents } from './event-deletion.ts';
 import { deletionLimits } from './kept-events.ts';
 import { readOwnTopics } from './own-topics.ts';
@@ -156,8 +157,8 @@ export class TopicCleaner implements ShardWork {
       else processed.push({ shard, last: position });
       state.cleaned = position;
     }
-    for (let i = 0; i < superseded.length; i += MAX_OPERATIONS) {
-      if (!(await this.#delete(superseded.slice(i, i + MAX_OPERATIONS)))) return;
+    for (let i = 0; i < superseded.length; i += MAX_TXN_OPERATIONS) {
+      if (!(await this.#delete(superseded.slice(i, i + MAX_TXN_OPERATIONS)))) return;
     }
     await this.#deleteRanges(await rangesOf(this.#context.client, keys, processed));
   }

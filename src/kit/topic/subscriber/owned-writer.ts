@@ -2,6 +2,7 @@
  * OwnedWriter writes to the cluster for the shards that this process owns. It joins the writes of
  * many shards to one commit.
  */
+import { MAX_TXN_OPERATIONS } from '../../../api/client-limits.ts';
 import { Backoff } from '../../../base/backoff.ts';
 import { sleep } from '../../../base/environment.ts';
 import { json, type Operation, type Shard } from '../../../client/index.ts';
@@ -9,8 +10,6 @@ import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';
 
-/** Largest number of operations and of conditions in a transaction. */
-const MAX_OPERATIONS = 128;
 /** Characters of JSON in a transaction. Nodes accept requests of 8 MiB. */
 const MAX_LENGTH = 1024 * 1024;
 
@@ -96,7 +95,7 @@ export class OwnedWriter {
     for (const [id, writes] of this.#waiting) {
       count += writes.operations.size;
       for (const operation of writes.operations.values()) length += lengthOf(operation);
-      if (count > MAX_OPERATIONS || length > MAX_LENGTH) {
+      if (count > MAX_TXN_OPERATIONS || length > MAX_LENGTH) {
         if (batch.length === 0) batch.push(takeFirst(writes));
         break;
       }
@@ -155,7 +154,7 @@ function takeFirst({ shard, operations }: Writes): Writes {
   for (const [key, operation] of operations) {
     length += lengthOf(operation);
     const { size } = first.operations;
-    if (size === MAX_OPERATIONS || (size > 0 && length > MAX_LENGTH)) break;
+    if (size === MAX_TXN_OPERATIONS || (size > 0 && length > MAX_LENGTH)) break;
     first.operations.set(key, operation);
     operations.delete(key);
   }

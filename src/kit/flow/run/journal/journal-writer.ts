@@ -1,11 +1,10 @@
 /** Writes the journal of a run to the cluster, one commit after the other, and copies each. */
+import { MAX_TXN_OPERATIONS } from '../../../../api/client-limits.ts';
 import type { Operation } from '../../../../client/index.ts';
 import type { RunName } from '../../record/describe-run.ts';
 import type { Journal } from './journal.ts';
 import type { RunOwner } from '../run-types.ts';
 
-/** The cluster accepts 128 operations in a transaction. */
-const MAX_OPERATIONS = 128;
 
 export class JournalWriter {
   readonly #journal: Journal;
@@ -62,7 +61,7 @@ export class JournalWriter {
     const { ends, history, shard, stopping } = this.#owner;
     for (;;) {
       const batch = this.#journal.write(history && ends.now());
-      const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_OPERATIONS;
+      const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_TXN_OPERATIONS;
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;
       const copy = (): Promise<boolean> => history!.copies.change(this.#name, { commit: batch.copied! });
       // A step whose signal has aborted may have returned without its work.
