@@ -433,9 +433,14 @@ export function invalid(message: string, options?: KvorumErrorOptions): KvorumEr
   return new KvorumError('ERR_INVALID_ARGUMENT', message, options);
 }
 
+/** Like `invalid`, and names the argument or option in `details`. `message` is a whole sentence. */
+export function invalidArgument(option: string, message: string): KvorumError {
+  return invalid(message, { details: { option } });
+}
+
 /** Returns ERR_INVALID_ARGUMENT for an option. `problem` continues the sentence after its name. */
 export function invalidOption(option: string, problem: string): KvorumError {
-  return invalid(`${option} ${problem}`, { details: { option } });
+  return invalidArgument(option, `${option} ${problem}`);
 }
 
 /** Throws ERR_INVALID_ARGUMENT unless the argument `name` is a function. */

@@ -1,5 +1,5 @@
 /** Names of flows, and the services that have declared them. */
-import { KvorumError } from '../errors.ts';
+import { invalidArgument, invalidOption } from '../errors.ts';
 import { checkPart } from './keys.ts';
 
 const declarations = new WeakMap<
@@ -33,13 +33,10 @@ export function withVersion<Flow extends { readonly name: string }>(flow: Flow, 
 export function nameOfFlow(flow: { readonly name: string }, service: string): string {
   if (typeof flow !== 'object' || flow === null) {
     const given = typeof flow === 'string' ? JSON.stringify(flow) : `a ${typeof flow}`;
-    throw invalid(`flow must be what ${service}.flow(…) has returned, not ${given}`);
+    throw invalidOption('flow', `must be what ${service}.flow(…) has returned, not ${given}`);
   }
   const other = declarations.get(flow)?.service ?? service;
-  if (other !== service) throw invalid(`${flow.name} is a flow of ${other}, and ${service} cannot run it`);
+  if (other !== service)
+    throw invalidArgument('flow', `${flow.name} is a flow of ${other}, and ${service} cannot run it`);
   return checkPart('name of the flow', flow.name);
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'flow' } });
 }

@@ -1,5 +1,5 @@
 /** Validation of options. Many programs run without a type check. */
-import { KvorumError } from '../errors.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 
 /** Names of all options of a type. */
 export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
@@ -45,10 +45,9 @@ export function keyOfOnce(
   const key = isObject ? (once as { key?: unknown }).key : once;
   if (typeof key === 'string' && key !== '') return key;
   const problem = Array.isArray(key) ? 'a list: the request has the header more than once' : JSON.stringify(once);
-  throw new KvorumError(
-    'ERR_INVALID_ARGUMENT',
-    `once must be an idempotency key of at least one character, { key }, or undefined, not ${problem}`,
-    { details: { option: 'once' } },
+  throw invalidOption(
+    'once',
+    `must be an idempotency key of at least one character, { key }, or undefined, not ${problem}`,
   );
 }
 

@@ -3,7 +3,7 @@
  * it when it is frozen or gone. With a database, its start does not need the cluster.
  */
 import { within } from '../base/environment.ts';
-import { KvorumError } from '../errors.ts';
+import { invalidArgument, KvorumError } from '../errors.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { isOnCluster } from './cells/service-space.ts';
 import { ProducerClock } from './producer-clock.ts';
@@ -19,16 +19,20 @@ const CLOCK_MS = 50;
 /** Throws ERR_INVALID_ARGUMENT if the service is set up for more than a producer does. */
 export function checkProducer({ home }: ServiceParts, { hasOwnNode }: ServiceConnection, options: StartOptions): void {
   if (hasOwnNode) {
-    throw invalid('cluster', 'needs the endpoints of its service in the option `cluster`');
+    throw invalidArgument('cluster', 'a producer needs the endpoints of its service in the option `cluster`');
   }
   if (home.hasWork()) throw workOfProducer();
   for (const option of ['address', 'weight'] as const) {
-    if (options[option] !== undefined) throw invalid(option, `is not registered, so it has no option ${option}`);
+    if (options[option] !== undefined)
+      throw invalidArgument(option, `a producer is not registered, so it has no option ${option}`);
   }
 }
 
 export function workOfProducer(): KvorumError {
-  return invalid('producer', "runs no flows and handlers: name a flow by its contract, { name: 'checkout' }");
+  return invalidArgument(
+    'producer',
+    "a producer runs no flows and handlers: name a flow by its contract, { name: 'checkout' }",
+  );
 }
 
 /** `repeat` calls a step again while the cluster does not answer. */
@@ -63,8 +67,4 @@ export async function startProducer(
     await repeat(() => part.start());
   }
   await within(environment, CLOCK_MS, reading);
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `a producer ${problem}`, { details: { option } });
 }

@@ -9,7 +9,7 @@ import {
 } from '../client/index.ts';
 import { parseCells } from '../client/cells/cell-list.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
-import { KvorumError } from '../errors.ts';
+import { invalidArgument, KvorumError } from '../errors.ts';
 import { CELL_COUNTS } from './cells/cell-place.ts';
 import { clusterOf, OWN_CLUSTER, startOwnNode, unknownCluster } from './own-node.ts';
 import type { ServiceOptions } from './service-options.ts';
@@ -52,7 +52,7 @@ export class ServiceConnection {
     }
     if (this.count === 1 && previousCluster !== undefined) {
       const message = 'previousCluster is only for a move to cells, but the option `cluster` names one cluster';
-      throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'previousCluster' } });
+      throw invalidArgument('previousCluster', message);
     }
   }
 

@@ -1,7 +1,7 @@
 /** Values that a process keeps until any instance of the service invalidates them. */
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption } from '../../errors.ts';
 import { outsideOfTransact } from '../background-context.ts';
 import { outsideOfLoan } from '../database/shared-pool.ts';
 import { checkOptions } from '../options.ts';
@@ -60,9 +60,7 @@ export class Cache<Value> {
     checkOptions('cache', options, { max: true, ttl: true });
     const { max = 10_000, ttl = Infinity } = options;
     if (!Number.isSafeInteger(max) || max < 1) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'max must be an integer of at least 1', {
-        details: { option: 'max' },
-      });
+      throw invalidOption('max', 'must be an integer of at least 1');
     }
     this.name = name;
     this.#context = context;

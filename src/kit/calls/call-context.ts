@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
 
-import { KvorumError } from '../../errors.ts';
+import { invalidArgument } from '../../errors.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
 import { currentStep, mistake } from './attempt-calls.ts';
 import { validTraceState } from './trace-state.ts';
@@ -123,7 +123,7 @@ export function takeIdempotencyKey(call = 'the call'): string | undefined {
     `${call} is a further write without an idempotency key, and was not sent. If it repeats the first write, give ` +
     `both idempotencyKey: key. Otherwise move it into a step of its own, or give it idempotencyKey: ${former}, ` +
     'which keeps the key that it had in earlier releases';
-  throw mistake(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'idempotencyKey' } }));
+  throw mistake(invalidArgument('idempotencyKey', message));
 }
 
 /** Returns a key that is short enough as it is, and otherwise its beginning with its hash. */

@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { REAL_ENVIRONMENT, type ClientEnvironment } from '../../base/environment.ts';
 import { isControl, mayControl, returnsToSavepoint, statementsOf, type SqlDialect } from '../../base/sql-statements.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { ISOLATION_LEVELS } from './types.ts';
 import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';
 
@@ -176,10 +176,9 @@ export function checkText(text: unknown): void {
 /** Throws for an unknown isolation level. */
 export function checkIsolation({ isolation }: IsolationOptions): void {
   if (isolation === undefined || ISOLATION_LEVELS.includes(isolation)) return;
-  throw new KvorumError(
-    'ERR_INVALID_ARGUMENT',
-    `isolation must be one of '${ISOLATION_LEVELS.join("', '")}', not ${JSON.stringify(isolation)}`,
-    { details: { option: 'isolation' } },
+  throw invalidOption(
+    'isolation',
+    `must be one of '${ISOLATION_LEVELS.join("', '")}', not ${JSON.stringify(isolation)}`,
   );
 }
 

@@ -9,7 +9,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 
-import { KvorumError } from '../../errors.ts';
+import { invalidArgument, invalidOption, KvorumError } from '../../errors.ts';
 import { hasEnded } from './open-transaction.ts';
 import type { OrmSql } from './types.ts';
 
@@ -62,7 +62,7 @@ const originals = new WeakMap<object, object>();
  */
 export function sharedPool<Pool extends { connect(...args: never[]): unknown }>(pool: Pool): Pool {
   if (typeof (pool as Pool | undefined)?.connect !== 'function') {
-    throw invalid('sharedPool needs a pool of pg: sharedPool(new pg.Pool({ connectionString }))', 'pool');
+    throw invalidArgument('pool', 'sharedPool needs a pool of pg: sharedPool(new pg.Pool({ connectionString }))');
   }
   if (originals.has(pool)) return pool;
   const shared = new Proxy(pool, {
@@ -75,7 +75,7 @@ export function sharedPool<Pool extends { connect(...args: never[]): unknown }>(
         if (loan?.pool !== shared || !loan.intercepts(args[0])) return Reflect.apply(member, pool, args);
         if (name === 'connect' && !loan.isTaken) return answer(args, Promise.resolve(loan.take()), () => undefined);
         const problem = 'the pool was called inside of a transaction, and would not be part of it: use `tx.db`';
-        return answer(args, Promise.reject(invalid(problem, 'pool')));
+        return answer(args, Promise.reject(invalidArgument('pool', problem)));
       };
     },
   });
@@ -98,10 +98,10 @@ export function originalOf<Pool extends object>(pool: Pool): Pool {
 export function checkOrm(orm: Orm, pool: object): void {
   const calls = orm as Partial<OrmCalls> | null;
   if (typeof (calls?.$transaction ?? calls?.transaction) !== 'function') {
-    throw invalid('orm must be a client of Drizzle, Kysely, Prisma or Knex, or a DataSource of TypeORM', 'orm');
+    throw invalidOption('orm', 'must be a client of Drizzle, Kysely, Prisma or Knex, or a DataSource of TypeORM');
   }
   if (!originals.has(pool)) {
-    throw invalid('orm needs a shared pool: give sharedPool(new pg.Pool(…)) to both postgres and the ORM', 'orm');
+    throw invalidOption('orm', 'needs a shared pool: give sharedPool(new pg.Pool(…)) to both postgres and the ORM');
   }
 }
 
@@ -169,7 +169,8 @@ class Loan {
     return Object.assign(new EventEmitter(), {
       query: (...args: [PgQuery, unknown]): unknown => {
         const query = typeof args[0] === 'string' ? { text: args[0] } : args[0];
-        if (query.submit !== undefined) throw invalid('tx.db has no cursors or streams: read in pages', 'query');
+        if (query.submit !== undefined)
+          throw invalidArgument('query', 'tx.db has no cursors or streams: read in pages');
         const { text, values, ...config } = query;
         return answer(args, this.#query(text, Array.isArray(args[1]) ? args[1] : values, config));
       },
@@ -203,8 +204,4 @@ function notShared(cause: unknown): KvorumError {
     `the ORM has not begun its transaction on the shared pool (${reason}): create it with the pool that postgres gets`,
     { cause, details: { option: 'orm' } },
   );
-}
-
-function invalid(message: string, option: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option } });
 }

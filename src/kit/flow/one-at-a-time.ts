@@ -1,7 +1,7 @@
 /** Executes the runs of a flow one at a time for each key, as the children of a looping run. */
 import { createHash } from 'node:crypto';
 
-import { KvorumError, messageOf } from '../../errors.ts';
+import { invalidArgument, KvorumError, messageOf } from '../../errors.ts';
 import { versionOfFlow, withVersion } from '../flow-name.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
@@ -76,7 +76,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
   checkPart('name of a flow', name);
   if (typeof flow !== 'object' || flow === null || checkPart('name of the flow', flow.name) === name) {
     const message = `oneAtATime needs a name of its own, and the flow whose runs ${name} executes`;
-    throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'flow' } });
+    throw invalidArgument('flow', message);
   }
   const execute = (run: Run, id: string, input: unknown, version?: number): Promise<unknown> =>
     run.child(withVersion(flow as Flow<unknown, unknown>, version), id, input).catch((error: unknown) => {

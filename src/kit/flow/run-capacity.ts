@@ -3,7 +3,7 @@
  * Each instance counts them for itself, with reads only. So together the instances may exceed the
  * limit by the runs that they start within `COUNT_MS`.
  */
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { endOf } from '../keys.ts';
 import type { StartCapacity } from '../tx/types.ts';
 import type { KitContext } from '../types.ts';
@@ -36,9 +36,7 @@ export class RunCapacity implements StartCapacity {
   /** Throws ERR_INVALID_ARGUMENT. */
   constructor(context: KitContext, maxRuns = MAX_RUNS) {
     if (!Number.isInteger(maxRuns) || maxRuns < 1) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'maxRuns must be a whole number of at least 1', {
-        details: { option: 'maxRuns' },
-      });
+      throw invalidOption('maxRuns', 'must be a whole number of at least 1');
     }
     this.#context = context;
     this.#maxRuns = maxRuns;

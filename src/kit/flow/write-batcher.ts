@@ -74,7 +74,9 @@ export class WriteBatcher {
 
   get #isCommitDue(): boolean {
     if (this.#commits >= MAX_COMMITS || this.#waiting.length === 0) return false;
-    return this.#largeCommits === 0 || this.#waitingOperations >= MAX_TXN_OPERATIONS || this.#waitingLength >= MAX_LENGTH;
+    return (
+      this.#largeCommits === 0 || this.#waitingOperations >= MAX_TXN_OPERATIONS || this.#waitingLength >= MAX_LENGTH
+    );
   }
 
   #takeBatch(): readonly WaitingWrite[] {

@@ -6,7 +6,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { isIP, isIPv6, type AddressInfo, type Server as Listener } from 'node:net';
 import type { Registry } from 'prom-client';
 
-import { KvorumError, messageOf } from '../../errors.ts';
+import { invalidOption, KvorumError, messageOf } from '../../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
 import { BearerTokens } from '../../http/bearer-tokens.ts';
 import { addressesOf, closeServer, isExclusive, listenFurther } from '../../http/further-addresses.ts';
@@ -67,9 +67,7 @@ export class HealthServer {
   async #listen(): Promise<void> {
     const { host, port } = this.#options;
     if (!Number.isInteger(port) || port < 0 || port > 65_535) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'healthPort must be an integer from 0 to 65535', {
-        details: { option: 'healthPort' },
-      });
+      throw invalidOption('healthPort', 'must be an integer from 0 to 65535');
     }
     try {
       const [first = host, ...others] = await addressesOf(host);

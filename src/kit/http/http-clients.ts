@@ -1,7 +1,7 @@
 /** HTTP clients of a service, with the state of their circuit breakers on all instances. */
 import { durationMs } from '../../base/duration-option.ts';
 import type { Picker, SchemaResult, StandardSchema } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidArgument, KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart } from '../types.ts';
@@ -48,9 +48,7 @@ export class HttpClients implements ServicePart {
   create(name: string, options: HttpClientOptions): HttpClient {
     checkPart('name', name);
     if (this.#clients.has(name)) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', `the service has an HTTP client ${JSON.stringify(name)} already`, {
-        details: { option: 'name' },
-      });
+      throw invalidArgument('name', `the service has an HTTP client ${JSON.stringify(name)} already`);
     }
     checkClientOptions(options);
     const { failures = 5, resetAfter = '10s' } = options.breaker ?? {};

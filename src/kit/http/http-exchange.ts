@@ -1,6 +1,6 @@
 /** One HTTP request of an `HttpClient` and its answer. */
 import { hintIn } from '../../client/shards/not-owner.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { NonRetryableError, withResponse } from '../calls/non-retryable-error.ts';
 import type { RequestBody } from './request-body.ts';
 import { readBody, type ResponseBody } from './response-body.ts';
@@ -57,9 +57,7 @@ export function urlOf(base: string, path: string): URL {
     const url = new URL(text);
     if (url.origin === new URL(base).origin) return url;
   }
-  throw new KvorumError('ERR_INVALID_ARGUMENT', `path must begin with "/", or be a URL below ${base}`, {
-    details: { option: 'path' },
-  });
+  throw invalidOption('path', `must begin with "/", or be a URL below ${base}`);
 }
 
 /**

@@ -15,7 +15,6 @@ import {
   unknownName,
 } from './known-names.ts';
 
-
 export interface ServiceReset {
   /** Topics in which the positions of the service are deleted. */
   readonly subscribes: readonly string[];

@@ -1,7 +1,7 @@
 /** Schema for gradual roll-outs: a percentage of the users. */
 import { shardOfKey } from '../../base/key-hash.ts';
 import type { SchemaResult, StandardSchema } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption } from '../../errors.ts';
 
 /** Number of groups of users: enough for steps of 0.0001 %. */
 const GROUPS = 2 ** 20;
@@ -27,9 +27,7 @@ export class Percentage {
    */
   isEnabledFor(user: string | number): boolean {
     if (user === '' || (typeof user !== 'string' && typeof user !== 'number')) {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'user must be the id of a user: a number, or text', {
-        details: { option: 'user' },
-      });
+      throw invalidOption('user', 'must be the id of a user: a number, or text');
     }
     return shardOfKey(JSON.stringify([this.#name, String(user)]), GROUPS) * 100 < this.value * GROUPS;
   }

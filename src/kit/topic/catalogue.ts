@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { warn } from '../../base/warning.ts';
 import { json, put, type Shard } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { firstShardOf } from '../cells/cell-place.ts';
 import { TopicKeys } from '../keys.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
@@ -94,9 +94,7 @@ export class Catalogue implements ServicePart {
 function definitionOf(topic: AnyTopic): TopicDefinition {
   const [event] = typeof topic === 'object' && topic !== null ? Object.values(topic) : [];
   if (event instanceof EventType) return event.topic;
-  throw new KvorumError('ERR_INVALID_ARGUMENT', 'publishes must be a list of topics, such as [orderEvents]', {
-    details: { option: 'publishes' },
-  });
+  throw invalidOption('publishes', 'must be a list of topics, such as [orderEvents]');
 }
 
 /** Throws ERR_CONFIG if the topic belongs to another service. `owner`: empty during a transfer. */

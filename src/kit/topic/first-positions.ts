@@ -12,7 +12,6 @@ import type { StoredPosition } from './subscriber/stored-progress.ts';
 import type { LastEvent } from './topic-list.ts';
 import type { TopicDefinition } from './topic.ts';
 
-
 /** Positions by shard. */
 type Positions = ReadonlyMap<number, number>;
 

@@ -1,7 +1,7 @@
 /** Options of a handler, and the retry policy that they give. */
 import { durationMs } from '../../base/duration-option.ts';
 import type { Duration } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption } from '../../errors.ts';
 
 /** Options of `service.on`: the retries of an event whose handler throws, and its transaction. */
 export interface HandlerOptions {
@@ -44,9 +44,7 @@ export const DEFAULT_POLICY: RetryPolicy = { attempts: 10, maxPauseMs: 300_000 }
 /** Throws ERR_INVALID_ARGUMENT, which names the option. */
 export function retryPolicy({ attempts = DEFAULT_POLICY.attempts, maxPause }: HandlerOptions): RetryPolicy {
   if (!Number.isSafeInteger(attempts) || attempts < 1) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', `attempts must be an integer of at least 1, not ${attempts}`, {
-      details: { option: 'attempts' },
-    });
+    throw invalidOption('attempts', `must be an integer of at least 1, not ${attempts}`);
   }
   return { attempts, maxPauseMs: durationMs('maxPause', maxPause ?? DEFAULT_POLICY.maxPauseMs) };
 }

@@ -1,5 +1,5 @@
 /** Topics: typed events, declared once and shared by all services that publish or subscribe. */
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import { checkOptions, type OptionNames } from '../options.ts';
 import type { OutgoingItem } from '../types.ts';
@@ -110,14 +110,10 @@ export function topic<const Events extends Readonly<Record<string, EventSchema>>
   const { key, retention = 'processed', removed = [] } = options;
   checkPart('key', key);
   if (retention !== 'processed' && retention !== 'latest') {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', "retention must be 'processed' or 'latest'", {
-      details: { option: 'retention' },
-    });
+    throw invalidOption('retention', "must be 'processed' or 'latest'");
   }
   if (!Array.isArray(removed) || removed.some((event) => typeof event !== 'string' || Object.hasOwn(events, event))) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'removed must be a list of events that the topic no longer has', {
-      details: { option: 'removed' },
-    });
+    throw invalidOption('removed', 'must be a list of events that the topic no longer has');
   }
   const types = new Map<string, EventType<never, unknown>>();
   const definition: TopicDefinition = { name: checkPart('name', name), key, retention, removed, events: types };

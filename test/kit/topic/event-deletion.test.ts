@@ -3,12 +3,7 @@ import { expect, test } from 'vitest';
 import { MAX_TXN_OPERATIONS } from '../../../src/api/client-limits.ts';
 import type { Client, Operation } from '../../../src/client/index.ts';
 import { TopicKeys } from '../../../src/kit/keys.ts';
-import {
-  deletions,
-  MAX_ENTRIES,
-  rangesOf,
-  USUAL_ENTRIES,
-} from '../../../src/kit/topic/publisher/event-deletion.ts';
+import { deletions, MAX_ENTRIES, rangesOf, USUAL_ENTRIES } from '../../../src/kit/topic/publisher/event-deletion.ts';
 import { assert, integer, property, uniqueArray, record } from '../../support/property.ts';
 
 const keys = new TopicKeys('orders');

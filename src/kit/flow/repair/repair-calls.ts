@@ -227,9 +227,7 @@ function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note
 function checkNote(option: string, note: unknown): string {
   if (typeof note === 'string' && note.trim() !== '' && bytesOf(JSON.stringify(note)) - 2 <= MAX_NOTE_BYTES)
     return note;
-  throw new KvorumError('ERR_INVALID_ARGUMENT', `${option} must be a text of 1 to ${MAX_NOTE_BYTES} bytes`, {
-    details: { option },
-  });
+  throw invalidOption(option, `must be a text of 1 to ${MAX_NOTE_BYTES} bytes`);
 }
 
 /** Replaces the record of a run by a new run, which an owner of any version executes. */

@@ -5,7 +5,7 @@
 import { durationMs } from '../../../../base/duration-option.ts';
 import { reasonOf } from '../../../../base/environment.ts';
 import type { Duration, StandardSchema } from '../../../../client/index.ts';
-import { KvorumError } from '../../../../errors.ts';
+import { invalidArgument, invalidOption } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
 import { currentStep, mistake } from '../../../calls/attempt-calls.ts';
 import { checkIsolation } from '../../../database/open-transaction.ts';
@@ -130,16 +130,17 @@ export class RunHandle implements Run {
       checkOptions('step', options, STEP_OPTIONS);
       const { undo, irreversible = false, optional = false } = options;
       checkPart('name of a step', name);
-      if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
-      if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
+      if (typeof work !== 'function') throw invalidArgument('work', `the step ${name} needs a function`);
+      if (undo !== undefined && typeof undo !== 'function')
+        throw invalidOption('undo', `of ${name} must be a function`);
       if (typeof irreversible !== 'boolean' || (irreversible && undo !== undefined)) {
-        throw invalid('irreversible', `irreversible of the step ${name} must be true or false, and excludes an undo`);
+        throw invalidOption('irreversible', `of the step ${name} must be true or false, and excludes an undo`);
       }
       const isDeclared = irreversible || undo !== undefined;
       if (typeof optional !== 'boolean' || (optional && isDeclared)) {
-        throw invalid(
+        throw invalidOption(
           'optional',
-          `optional of the step ${name} must be true or false, and excludes undo and irreversible`,
+          `of the step ${name} must be true or false, and excludes undo and irreversible`,
         );
       }
       const step: DeclaredStep = {
@@ -163,11 +164,13 @@ export class RunHandle implements Run {
       checkOptions('run.tx', options, TX_OPTIONS);
       checkIsolation(options);
       checkPart('name of a step', name);
-      if (typeof work !== 'function') throw invalid('work', `the transaction ${name} needs a function`);
+      if (typeof work !== 'function') throw invalidArgument('work', `the transaction ${name} needs a function`);
       const { undo } = options;
-      if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
+      if (undo !== undefined && typeof undo !== 'function')
+        throw invalidOption('undo', `of ${name} must be a function`);
       const transaction = this.#transaction;
-      if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
+      if (transaction === null)
+        throw invalidArgument('db', 'run.tx needs a service with a database: set the option db');
       const step: DeclaredStep = {
         ...changesOf(name, options),
         ...transactionStep(transaction, work, options as TxStepOptions),
@@ -216,9 +219,12 @@ export class RunHandle implements Run {
   ): Promise<unknown> {
     const { name } = call;
     const { undo } = options as ChildOptions;
-    if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
+    if (undo !== undefined && typeof undo !== 'function') throw invalidOption('undo', `of ${name} must be a function`);
     if (currentContext().idempotencyKey !== undefined) {
-      throw invalid('run', `cannot start ${name} inside of a step or undo: call it in the function of the flow`);
+      throw invalidArgument(
+        'run',
+        `cannot start ${name} inside of a step or undo: call it in the function of the flow`,
+      );
     }
     const undoRetryForMs = retryTimeOf('undoRetryFor', options.undoRetryFor);
     return this.#parts.children.child({ ...call, ...changesOf(name, options), undo, undoRetryForMs }, isAwaited);
@@ -229,7 +235,7 @@ export class RunHandle implements Run {
       checkOptions('waitFor', options, WAIT_OPTIONS);
       const { timeout, schema } = options;
       if (schema !== undefined && !isStandard(schema)) {
-        throw invalid('schema', `schema of the message ${message} must be a Standard Schema, such as z.object({ … })`);
+        throw invalidOption('schema', `of the message ${message} must be a Standard Schema, such as z.object({ … })`);
       }
       checkPart('message', message);
       const limit = timeout === undefined ? null : limitOf('timeout', timeout, this.#parts.run.now());
@@ -251,7 +257,7 @@ export class RunHandle implements Run {
       checkOptions('sleep', options, SLEEP_OPTIONS);
       const identity = identityOf('sleep', options);
       if (identity.added !== undefined && identity.name === undefined) {
-        throw invalid('name', 'a sleep with the option added needs the option name');
+        throw invalidArgument('name', 'a sleep with the option added needs the option name');
       }
       const { duration, ms, overdueMs, from } = limitOf('duration', until, this.#parts.run.now());
       return {
@@ -349,14 +355,17 @@ function notNegative(duration: Duration): Duration {
 
 function identityOf(type: 'wait' | 'sleep', { name, was, added }: SleepOptions): Pick<WaitRequest, keyof SleepOptions> {
   if (name !== undefined && /^\d+$|\//u.test(checkPart('name', name))) {
-    throw invalid('name', `the name of a ${type} must be no number, and have no slash, unlike ${JSON.stringify(name)}`);
+    throw invalidArgument(
+      'name',
+      `the name of a ${type} must be no number, and have no slash, unlike ${JSON.stringify(name)}`,
+    );
   }
   const [form, example] = type === 'wait' ? [/^wait\/.+\/[^/]+$/su, 'wait/packed/1'] : [/^sleep\/[^/]+$/u, 'sleep/1'];
   if (was !== undefined && (typeof was !== 'string' || !form.test(was))) {
-    throw invalid('was', `was of a ${type} must be its earlier name in the journal, such as ${example}`);
+    throw invalidOption('was', `of a ${type} must be its earlier name in the journal, such as ${example}`);
   }
   for (const part of was?.split('/') ?? []) if (part !== '') checkPart('was', part);
-  if (![undefined, 'run', 'skip'].includes(added)) throw invalid('added', `added of a ${type} must be 'run' or 'skip'`);
+  if (![undefined, 'run', 'skip'].includes(added)) throw invalidOption('added', `of a ${type} must be 'run' or 'skip'`);
   return { name, was, added };
 }
 
@@ -366,14 +375,14 @@ function retriesOf(
   { attempts, timeout, maxPause, retryFor }: Pick<StepOptions, 'attempts' | 'timeout' | 'maxPause' | 'retryFor'>,
 ): Pick<DeclaredStep, 'rules' | 'limits'> {
   if (attempts !== undefined && !(attempts >= 1))
-    throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
+    throw invalidOption('attempts', `of the step ${name} must be at least 1`);
   const retryForMs = retryTimeOf('retryFor', retryFor);
   const rules = { effect, attempts, retryForMs };
   if (timeout === undefined && maxPause === undefined && retryFor === undefined) return { rules };
   const timerMs = (option: string, value: Duration | undefined): number | undefined => {
     const ms = value === undefined ? undefined : durationMs(option, value);
     if (ms === undefined || (ms >= 1 && ms <= MAX_TIMER_MS)) return ms;
-    throw invalid(option, `${option} of the step ${name} must be from 1 ms to 24 days, not ${JSON.stringify(value)}`);
+    throw invalidOption(option, `of the step ${name} must be from 1 ms to 24 days, not ${JSON.stringify(value)}`);
   };
   return {
     rules,
@@ -388,10 +397,6 @@ function retryTimeOf(option: string, value: Duration | undefined): number | unde
 function changesOf(name: string, { was, added }: StepChanges): StepChanges {
   if (was !== undefined) checkPart('was', was);
   if (![undefined, 'run', 'skip'].includes(added))
-    throw invalid('added', `added of the step ${name} must be 'run' or 'skip'`);
+    throw invalidOption('added', `of the step ${name} must be 'run' or 'skip'`);
   return { was, added };
-}
-
-function invalid(option: string, message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option } });
 }

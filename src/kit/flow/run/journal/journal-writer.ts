@@ -5,7 +5,6 @@ import type { RunName } from '../../record/describe-run.ts';
 import type { Journal } from './journal.ts';
 import type { RunOwner } from '../run-types.ts';
 
-
 export class JournalWriter {
   readonly #journal: Journal;
   readonly #name: RunName;
