@@ -6,8 +6,7 @@ const ERRORS = new WeakMap<KitContext, ShardErrors>();
 
 /** Returns a context that leaves out an error if any shard has just had the same in this part. */
 export function ofShard(context: KitContext): Pick<KitContext, 'environment' | 'report'> {
-  const errors = ERRORS.get(context) ?? new ShardErrors(context.environment);
-  ERRORS.set(context, errors);
+  const errors = ERRORS.getOrInsertComputed(context, () => new ShardErrors(context.environment));
   return {
     environment: context.environment,
     report: (error, where) => {

@@ -199,18 +199,13 @@ export class Seats {
   }
 
   #windowOf(endpoint: Endpoint): Window {
-    let window = this.#windows.get(endpoint);
-    if (window === undefined) {
-      window = {
-        busy: 0,
-        limit: FIRST_SEATS,
-        usedAt: -Infinity,
-        answeredAt: -Infinity,
-        askedAt: -Infinity,
-        silentSince: 0,
-      };
-      this.#windows.set(endpoint, window);
-    }
-    return window;
+    return this.#windows.getOrInsertComputed(endpoint, () => ({
+      busy: 0,
+      limit: FIRST_SEATS,
+      usedAt: -Infinity,
+      answeredAt: -Infinity,
+      askedAt: -Infinity,
+      silentSince: 0,
+    }));
   }
 }

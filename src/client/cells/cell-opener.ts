@@ -51,8 +51,7 @@ export class TokenFinder implements CellOpener {
     if (this.#accepted !== null) return this.#openWith(this.#accepted);
     const byToken = new Map<string, OpenedCell>();
     const opened = (token: string): OpenedCell => {
-      if (!byToken.has(token)) byToken.set(token, this.#openWith(token));
-      return byToken.get(token)!;
+      return byToken.getOrInsertComputed(token, () => this.#openWith(token));
     };
     const first = opened(this.#tokens[0]!);
     const current = (): OpenedCell => (this.#accepted === null ? first : opened(this.#accepted));

@@ -137,7 +137,7 @@ export function connectionOf(db: object): PostgresDatabase {
 }
 
 export function noteClaim(db: object, holder: TokenHolder): void {
-  CLAIMS.set(holder, (CLAIMS.get(holder) ?? new WeakMap()).set(db, holder.token));
+  CLAIMS.getOrInsert(holder, new WeakMap()).set(db, holder.token);
 }
 
 async function checkInPostgres(given: object, holder: TokenHolder): Promise<void> {

@@ -24,8 +24,7 @@ export class Withdrawals {
 
   constructor({ root, scope }: ClientContext) {
     this.#scope = scope;
-    this.#state = OF_CLIENT.get(root) ?? { reasons: new Map(), listeners: new Set() };
-    OF_CLIENT.set(root, this.#state);
+    this.#state = OF_CLIENT.getOrInsert(root, { reasons: new Map(), listeners: new Set() });
   }
 
   /** Null: the instance has joined the space, or was closed. */

@@ -18,9 +18,8 @@ const onceKeys = new WeakMap<object, Set<string>>();
 export function noteCommitted(place: string, once: string): void {
   noteWrite();
   if (!hasKeyOfAttempt(once)) return;
-  const context = currentContext();
-  const used = onceKeys.get(context) ?? new Set();
-  if (!used.has(`${place} ${once}`)) return void onceKeys.set(context, used.add(`${place} ${once}`));
+  const used = onceKeys.getOrInsert(currentContext(), new Set());
+  if (!used.has(`${place} ${once}`)) return void used.add(`${place} ${once}`);
   const message =
     'it has given its idempotency key to a second transaction, which has had no effect. Keep the key of the first ' +
     'transaction, and give each further one a key of its own, for example once: `${key}/${item}`';

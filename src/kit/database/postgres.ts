@@ -380,8 +380,10 @@ function missingRight(cause: unknown): KvorumError {
 function backgroundShareOf(pool: PostgresPool): Bulkhead {
   const max = Number(pool.options?.max);
   const limit = Math.max(1, Math.floor((max >= 1 ? max : POOL_SIZE) * BACKGROUND_SHARE));
-  const share = backgroundShares.get(pool) ?? new Bulkhead('transactions of steps and handlers', limit, Infinity);
-  backgroundShares.set(pool, share);
+  const share = backgroundShares.getOrInsertComputed(
+    pool,
+    () => new Bulkhead('transactions of steps and handlers', limit, Infinity),
+  );
   return share;
 }
 

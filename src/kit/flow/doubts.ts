@@ -25,9 +25,9 @@ export function reportDoubt(
 ): void {
   metrics.doubts.inc({ flow, cause });
   if (environment.onDoubt !== undefined) return environment.onDoubt(cause, id);
-  const warned = warnings.get(metrics.doubts) ?? new Set();
+  const warned = warnings.getOrInsert(metrics.doubts, new Set());
   if (warned.has(`${cause} ${flow}`)) return;
-  warnings.set(metrics.doubts, warned.add(`${cause} ${flow}`));
+  warned.add(`${cause} ${flow}`);
   const subject = `${call === undefined ? '' : `${call} of `}the run ${JSON.stringify(id)}`;
   const message = `service ${service}, flow ${flow}: ${subject} ${CAUSES[cause]}. Further runs are only counted`;
   process.emitWarning(message, { type: 'KvorumWarning', code: `KVORUM_${cause.toUpperCase()}` });

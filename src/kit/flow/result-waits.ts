@@ -74,8 +74,7 @@ export class ResultWaits {
       else if (revision > startedAt) resolve(result);
     };
     const caller: Caller = { run, isStarted: false, resolve: offer, reject };
-    const callers = this.#waiting.get(key) ?? new Set();
-    this.#waiting.set(key, callers.add(caller));
+    const callers = this.#waiting.getOrInsert(key, new Set()).add(caller);
     signal?.addEventListener('abort', onAbort, { once: true });
     this.#ended.signal.addEventListener('abort', onClose, { once: true });
     try {

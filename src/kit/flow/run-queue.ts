@@ -160,7 +160,7 @@ export class RunQueue {
     if (!this.#idle.has(run)) {
       const second = dueInMs > SOON_MS ? Infinity : Math.floor((this.#environment.now() + Math.max(0, dueInMs)) / 1000);
       this.#idle.set(run, { bytes, second, evict });
-      this.#idleBySecond.set(second, (this.#idleBySecond.get(second) ?? new Set()).add(run));
+      this.#idleBySecond.getOrInsertComputed(second, () => new Set()).add(run);
       this.#idleBytes += bytes;
     }
     while (this.#idleBytes > this.#maxIdleBytes) {
@@ -199,13 +199,11 @@ export class RunQueue {
   }
 
   #lanesOf(flow: QueuedFlow): Record<LaneKind, Lane> {
-    let lanes = this.#lanes.get(flow);
-    if (lanes === undefined) {
-      const due = new Lane(flow.concurrency ?? CONCURRENCY);
-      lanes = { due, repair: new Lane(SIDE_SLOTS), held: new Lane(SIDE_SLOTS) };
-      this.#lanes.set(flow, lanes);
-    }
-    return lanes;
+    return this.#lanes.getOrInsertComputed(flow, () => ({
+      due: new Lane(flow.concurrency ?? CONCURRENCY),
+      repair: new Lane(SIDE_SLOTS),
+      held: new Lane(SIDE_SLOTS),
+    }));
   }
 
   #release(run: QueuedRun): void {

@@ -155,12 +155,10 @@ export class KeySync {
 
   /** Returns a lease of a new cell that ends with that of the entry. Null if that has ended. */
   #leaseFor(entry: StoredEntry, source: Client, cell: number): Promise<string | null> {
-    const leases = this.#leases.get(source) ?? new Map<string, Promise<string | null>>();
-    this.#leases.set(source, leases);
+    const leases = this.#leases.getOrInsert(source, new Map());
     if (leases.size >= MAX_LEASES) leases.clear();
     const name = `${cell} ${entry.lease}`;
-    if (!leases.has(name)) leases.set(name, this.#grant(entry, source, cell));
-    return leases.get(name)!;
+    return leases.getOrInsertComputed(name, () => this.#grant(entry, source, cell));
   }
 
   async #grant({ key, lease }: StoredEntry, source: Client, cell: number): Promise<string | null> {

@@ -173,7 +173,7 @@ function singleKeys({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup
       if (placement.kind === 'one' && (placement.isAnywhere === true || placement.cellIn(from.length) === index)) {
         single.set(key, { name: key, cell: placement.cellIn(to.length), entries: [entry], source: from[index] });
       } else if (placement.kind === 'all') {
-        shared.set(key, [...(shared.get(key) ?? []), entry]);
+        shared.getOrInsert(key, []).push(entry);
       }
     }
   }

@@ -39,8 +39,7 @@ export class SettingStore {
 
   /** Calls `listener` with the stored value, if there is one, and after each change. */
   subscribe(key: string, listener: Listener): void {
-    const listeners = this.#listeners.get(key) ?? new Set();
-    this.#listeners.set(key, listeners.add(listener));
+    this.#listeners.getOrInsert(key, new Set()).add(listener);
     const stored = this.#stored.get(key);
     if (stored !== undefined) listener(stored.value);
   }

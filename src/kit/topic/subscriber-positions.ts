@@ -22,9 +22,8 @@ export async function readSubscribers(
     const [part, shard] = key.slice(prefix.length).split('/') as [string, string];
     const name = decodeURIComponent(part);
     // A subscriber that is just starting has not written all of its positions.
-    const positions = subscribers.get(name) ?? Array.from({ length: SHARDS }, () => 0);
+    const positions = subscribers.getOrInsertComputed(name, () => Array.from({ length: SHARDS }, () => 0));
     positions[Number(shard)] = value.position;
-    subscribers.set(name, positions);
     released[Number(shard)] = Math.min(released[Number(shard)]!, value.released ?? value.position);
   }
   return { subscribers, released };

@@ -101,11 +101,11 @@ export class Subscriptions implements ServicePart {
       throw invalid(`sharesTransaction must be true or false, not ${JSON.stringify(sharesTransaction)}`);
     }
     const { topic } = type;
-    let subscription = this.#subscriptions.get(topic.name);
-    if (subscription === undefined) {
-      subscription = { topic, handlers: new TopicHandlers(), feed: null };
-      this.#subscriptions.set(topic.name, subscription);
-    }
+    const subscription = this.#subscriptions.getOrInsertComputed(topic.name, () => ({
+      topic,
+      handlers: new TopicHandlers(),
+      feed: null,
+    }));
     if (!subscription.handlers.add({ type, handler: handler as EventHandler<unknown>, policy, sharesTransaction })) {
       throw invalid(`${type.fullName} has a handler already: call both functions in one handler`);
     }

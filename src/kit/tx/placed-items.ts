@@ -85,9 +85,7 @@ export async function performItems(items: readonly PlacedItem[], delivery: Deliv
   for (const { item, position, firstSentAt } of items) {
     if (item.type === 'invalidation') continue;
     const run = JSON.stringify([item.flow, item.id]);
-    const itemsOfRun = runs.get(run) ?? [];
-    itemsOfRun.push([item, position.toString(36), firstSentAt]);
-    runs.set(run, itemsOfRun);
+    runs.getOrInsert(run, []).push([item, position.toString(36), firstSentAt]);
   }
   await Promise.all(
     Array.from(runs.values(), async (itemsOfRun) => {

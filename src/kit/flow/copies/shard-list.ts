@@ -33,7 +33,7 @@ export function copiesByRun(keys: ServiceKeys, all: readonly StoredCopy[]): Read
   const byRun = new Map<string, StoredCopy[]>();
   for (const stored of all) {
     const key = keys.run(stored.flow, stored.id);
-    byRun.set(key, [...(byRun.get(key) ?? []), stored]);
+    byRun.getOrInsert(key, []).push(stored);
   }
   return byRun;
 }

@@ -43,8 +43,7 @@ export class FailureReports {
 
   #takeTurn(flow: string, what: string): boolean {
     const now = this.#context.environment.now();
-    const times = this.#reportedAt.get(flow) ?? new Map<string, number>();
-    this.#reportedAt.set(flow, times);
+    const times = this.#reportedAt.getOrInsert(flow, new Map());
     for (const [name, at] of times) if (now - at >= INTERVAL_MS) times.delete(name);
     if (times.has(what) || times.size >= MAX_NAMES) return false;
     times.set(what, now);

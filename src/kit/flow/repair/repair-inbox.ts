@@ -37,7 +37,7 @@ export class RepairInbox {
   /** Returns false for a request that needs nothing, or that only a newer version understands. */
   add(run: string, request: string): boolean {
     if (this.#answered.has(request) || actionOf(request) === null) return false;
-    this.#open.set(run, (this.#open.get(run) ?? new Set()).add(request));
+    this.#open.getOrInsert(run, new Set()).add(request);
     return true;
   }
 

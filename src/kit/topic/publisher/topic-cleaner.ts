@@ -139,11 +139,9 @@ export class TopicCleaner implements ShardWork {
     const found = await this.#processed(topic);
     if (found === null) return;
     const { positions, released, keepsLatest } = found;
-    let states = this.#states.get(topic);
-    if (states === undefined) {
-      states = positions.map(() => ({ cleaned: 0, newest: new Map() }));
-      this.#states.set(topic, states);
-    }
+    const states = this.#states.getOrInsertComputed(topic, () =>
+      positions.map(() => ({ cleaned: 0, newest: new Map() })),
+    );
     const deleted = states.map(({ cleaned }) => cleaned);
     const limits = await deletionLimits(this.#context.client, keys, { processed: positions, released, deleted });
     const early = limits.filter((limit, shard) => limit > released[shard]!);

@@ -44,11 +44,7 @@ export class OwnedWriter {
   write(shard: Shard, operations: readonly KeyOperation[], delayMs = 0): Promise<void> {
     this.calls++;
     const id = `${shard.number}/${shard.token}`;
-    let writes = this.#waiting.get(id);
-    if (writes === undefined) {
-      writes = emptyWrites(shard);
-      this.#waiting.set(id, writes);
-    }
+    const writes = this.#waiting.getOrInsertComputed(id, () => emptyWrites(shard));
     for (const operation of operations) writes.operations.set(String(operation.key), operation);
     this.#schedule(delayMs);
     return writes.done.promise;

@@ -53,11 +53,10 @@ export class StoredProgress {
 
   /** Returns the stored position of the service in a shard; null if it has not subscribed. */
   async position(topic: string, shard: number): Promise<StoredPosition | null> {
-    let reader = this.#positions.get(topic);
-    if (reader === undefined) {
-      reader = new JointReader(this.#context, new TopicKeys(topic).positions(this.#context.service));
-      this.#positions.set(topic, reader);
-    }
+    const reader = this.#positions.getOrInsertComputed(
+      topic,
+      () => new JointReader(this.#context, new TopicKeys(topic).positions(this.#context.service)),
+    );
     // There is one entry for each shard, so they always fit a page.
     const [entry] = (await reader.read(shard))?.entries ?? [];
     return entry === undefined ? null : (JSON.parse(decoder.decode(entry.value)) as StoredPosition);

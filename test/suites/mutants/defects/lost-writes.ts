@@ -27,8 +27,8 @@ export const lostWrites = inArea('kit', [
     name: 'reused-key-counts-over-attempts',
     file: 'src/kit/calls/once-keys.ts',
     about: 'The next attempt of a step may use the same key.',
-    find: 'const context = currentContext();',
-    replace: 'const context = onceKeys;',
+    find: 'onceKeys.getOrInsert(currentContext(), ',
+    replace: 'onceKeys.getOrInsert(onceKeys, ',
   },
   {
     name: 'shared-rate-limit-in-first-context',

@@ -60,7 +60,7 @@ export class CallPromise<T> extends ObservedPromise<T> {
     if (isMember) {
       this.#uses.pop();
       if (this.onUse !== null) this.isGathered ||= isCalledByAll();
-      members.set(onError, (members.get(onError) ?? new Set()).add(onResult));
+      members.getOrInsert(onError, new Set()).add(onResult);
     }
     this.#uses.push(isMember ? { use: 'member', resolvers: [onResult, onError] } : { use: 'then' });
     this.onUse?.();

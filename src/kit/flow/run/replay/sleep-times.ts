@@ -38,7 +38,7 @@ export class SleepIndex<T extends SleepTime> {
   readonly #sleeps = new Map<string, Set<T>>();
 
   add(sleep: T): void {
-    for (const key of keysOf(sleep, [0])) this.#sleeps.set(key, (this.#sleeps.get(key) ?? new Set()).add(sleep));
+    for (const key of keysOf(sleep, [0])) this.#sleeps.getOrInsert(key, new Set()).add(sleep);
   }
 
   delete(sleep: T): void {

@@ -37,8 +37,7 @@ export class UnknownFlows {
   add(flow: string, id: string, since: number): void {
     const { keys, environment } = this.#owner.context;
     const key = keys.run(flow, id);
-    const run = this.#runs.get(key) ?? { flow, progressAt: since, isStuck: false };
-    this.#runs.set(key, run);
+    const run = this.#runs.getOrInsert(key, { flow, progressAt: since, isStuck: false });
     if (run.isStuck || this.#isDue) return;
     this.#isDue = true;
     // The program may declare the flow just after its start.
