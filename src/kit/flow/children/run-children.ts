@@ -174,7 +174,7 @@ export class RunChildren {
       const lists = [...journal.entries.values()].filter((entry) => entry.children?.isSingle !== true);
       checkChildCount(lists.reduce((sum, entry) => sum + (entry.children?.count ?? 0), count));
     }
-    journal.barOlderVersions();
+    journal.addChildBarrier();
     journal.set(name, {
       ...fields,
       at: this.#run.now(),

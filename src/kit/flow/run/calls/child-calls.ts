@@ -72,7 +72,7 @@ export class ChildCalls {
     // Before the call counts as asked: that may complete the replay, and let other calls begin.
     const conflict = run.replay.hasBegun(name) && !calls.names.has(name) ? otherChildren(request, stored) : null;
     if (conflict !== null) run.replay.refuse(conflict);
-    if (!calls.claim(name, request.name)) return false;
+    if (!calls.reserveName(name, request.name)) return false;
     if (!request.isSingle) run.journal.childBytes += bytesOfList(request.children);
     // The undo of another flow would not understand the results.
     if (conflict !== null && stored?.children?.flow !== request.flow) return false;

@@ -151,8 +151,8 @@ export class RunCalls {
   // Names
 
   /** Like `add`, for a step. Returns false if another step of the code stands for this name. */
-  claim(name: string, given: string): boolean {
-    const isFree = this.#replay.claim(name, given);
+  reserveName(name: string, given: string): boolean {
+    const isFree = this.#replay.reserveName(name, given);
     if (isFree) this.add(name);
     else this.#run.check();
     return isFree;

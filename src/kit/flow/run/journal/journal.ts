@@ -287,7 +287,7 @@ export class Journal {
   /** The run becomes a child. */
   setParent(parent: ParentLink): void {
     this.#change({ parent });
-    this.barOlderVersions();
+    this.addChildBarrier();
   }
 
   setRepairs(repairs: readonly RunRepair[]): void {
@@ -402,8 +402,8 @@ export class Journal {
     else this.#unwritten.set(this.#lossesKey, String(this.losses));
   }
 
-  /** Called before the run starts children. The next commit writes `BARRIER_PART`. */
-  barOlderVersions(): void {
+  /** The run is a parent or a child. The next commit writes `BARRIER_PART`. */
+  addChildBarrier(): void {
     if (!this.#hasBarrier) this.#unwritten.set(this.key + BARRIER_PART, BARRIER_TEXT);
     this.#hasBarrier = true;
   }

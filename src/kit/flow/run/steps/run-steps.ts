@@ -96,7 +96,7 @@ export class RunSteps {
     if (run.machine.hasOutcome && !isInAttempt) return forever();
     const call = run.replay.identifyStep(given, declared);
     const { name } = call;
-    if (!calls.claim(name, given)) return forever();
+    if (!calls.reserveName(name, given)) return forever();
     const stored = this.#journal.entries.get(name);
     const misuse = this.#declare(name, type, declared, stored);
     if (misuse !== null) return run.stick({ kind: 'other', problem: misuse }).then(forever);
