@@ -1,9 +1,9 @@
 /** An open transaction, as the function of the user sees it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
-import { REAL_ENVIRONMENT, type ClientEnvironment } from '../../base/environment.ts';
 import { isControl, mayControl, returnsToSavepoint, statementsOf, type SqlDialect } from '../../base/sql-statements.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
+import type { DatabaseEnvironment } from './database-environment.ts';
 import { ISOLATION_LEVELS } from './types.ts';
 import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';
 
@@ -21,7 +21,7 @@ export const IDLE_TIMEOUT_MS = 5000;
  */
 export class OpenTransaction implements OrmSql {
   readonly #database: Database;
-  readonly #environment: ClientEnvironment;
+  readonly #environment: DatabaseEnvironment;
   readonly #run: Run;
   #isOpen = true;
   #running = 0;
@@ -29,7 +29,7 @@ export class OpenTransaction implements OrmSql {
   /** Error after which the transaction cannot be committed, unless it returns to a savepoint. */
   #abortedBy: Error | null = null;
 
-  constructor(database: Database, environment: ClientEnvironment, run: Run) {
+  constructor(database: Database, environment: DatabaseEnvironment, run: Run) {
     this.#database = database;
     this.#environment = environment;
     this.#run = run;
@@ -106,7 +106,7 @@ export class OpenTransaction implements OrmSql {
     do {
       while (this.#running > 0) await this.#last;
       // A function that was waiting for the last statement may send another one.
-      if (this.#environment === REAL_ENVIRONMENT) await promisesHandled();
+      if (this.#environment.promisesHandled !== undefined) await this.#environment.promisesHandled();
     } while (this.#running > 0);
   }
 
@@ -139,11 +139,6 @@ export class OpenTransaction implements OrmSql {
       'the database was called inside of a transaction, which would wait for itself: use the `tx` of the function',
     );
   }
-}
-
-/** Resolves in this turn of the event loop, after all code that waits for a settled promise. */
-function promisesHandled(): Promise<void> {
-  return new Promise((resolve) => process.nextTick(resolve));
 }
 
 /** Error for a call that comes too late to be part of the transaction. */

@@ -1,10 +1,11 @@
 /** PostgreSQL by `pg`, as the database of a service. */
 import { Backoff } from '../../base/backoff.ts';
-import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { sleep } from '../../base/environment.ts';
 import { checkFence, claimFence, type Shard } from '../../client/index.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { checkOptions } from '../options.ts';
+import { realEnvironment, type DatabaseEnvironment } from './database-environment.ts';
 import { checkIsolation, checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm, type Orm, type TransactionOf } from './shared-pool.ts';
 import { SpareConnection, URGENT_QUERY } from './spare-connection.ts';
@@ -139,7 +140,7 @@ export function postgres<O extends Orm | undefined = undefined>(
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'postgres needs a pool: postgres(new pg.Pool({ connectionString }))');
   }
   checkOptions('postgres', options, { environment: true, orm: true, schema: true });
-  const { orm, schema, environment = REAL_ENVIRONMENT } = options;
+  const { orm, schema, environment = realEnvironment() } = options;
   if (schema !== undefined) checkSchema(schema);
   if (orm !== undefined) checkOrm(orm, pool);
   const database: Database = new PostgresDatabase(pool, environment, orm, new TableLocations(schema));
@@ -157,7 +158,7 @@ class PostgresDatabase implements Database {
   readonly #pool: PostgresPool;
   readonly #background: Bulkhead;
   readonly #spare: SpareConnection<PostgresPool>;
-  readonly #environment: ClientEnvironment;
+  readonly #environment: DatabaseEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
   readonly #locations: TableLocations;
@@ -167,7 +168,7 @@ class PostgresDatabase implements Database {
    */
   #hasRoles = false;
 
-  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined, locations: TableLocations) {
+  constructor(pool: PostgresPool, environment: DatabaseEnvironment, orm: Orm | undefined, locations: TableLocations) {
     this.#locations = locations;
     if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
     this.#pool = originalOf(pool);

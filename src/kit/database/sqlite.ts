@@ -1,10 +1,11 @@
 /** SQLite by `node:sqlite`, as the database of a service. */
 import { Backoff } from '../../base/backoff.ts';
-import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../base/environment.ts';
+import { sleep } from '../../base/environment.ts';
 import { checkFence, claimFence, type Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import { ConnectionTurns } from './connection-turns.ts';
+import { realEnvironment, type DatabaseEnvironment } from './database-environment.ts';
 import { checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
 import { countParameters, PreparedStatement, withKeptStatements, withNotedErrors } from './sqlite-statement.ts';
 import type { SqliteConnection } from './sqlite-statement.ts';
@@ -55,10 +56,7 @@ export function sqlite(db: SqliteConnection, options: DatabaseOptions = {}): Dat
     throw new KvorumError('ERR_INVALID_ARGUMENT', "sqlite needs a connection: sqlite(new DatabaseSync('orders.db'))");
   }
   checkOptions('sqlite', options, { environment: true });
-  const { environment } = options;
-  // Virtual time may stand still while a test waits for a transaction.
-  const atEndOfTurn = environment === undefined ? setImmediate : (task: () => void) => task();
-  return new SqliteDatabase(db, environment ?? REAL_ENVIRONMENT, atEndOfTurn);
+  return new SqliteDatabase(db, options.environment ?? realEnvironment());
 }
 
 /** Transactions that are committed together. Each is a savepoint, and resolves after the commit. */
@@ -79,9 +77,7 @@ class SharedCommitError extends Error {}
 class SqliteDatabase implements Database {
   readonly dialect = 'sqlite';
   readonly #db: SqliteConnection;
-  readonly #environment: ClientEnvironment;
-  /** Runs a task at the end of the event loop's turn. */
-  readonly #atEndOfTurn: (task: () => void) => unknown;
+  readonly #environment: DatabaseEnvironment;
   /** The connection for `checkFence`, which prepares the same statement for each transaction. */
   readonly #fences: SqliteConnection;
   readonly #statements = new Map<string, PreparedStatement>();
@@ -102,13 +98,12 @@ class SqliteDatabase implements Database {
   /** End of the last group. */
   #lastEnd = -Infinity;
 
-  constructor(db: SqliteConnection, environment: ClientEnvironment, atEndOfTurn: (task: () => void) => unknown) {
+  constructor(db: SqliteConnection, environment: DatabaseEnvironment) {
     this.#db = withNotedErrors(db, (error) => {
       if (UNAVAILABLE.includes(resultCode(error))) this.#outages.add(error as Error);
     });
     this.#environment = environment;
     this.#turns = new ConnectionTurns(environment);
-    this.#atEndOfTurn = atEndOfTurn;
     this.#fences = withKeptStatements(this.#db);
     // To wait inside of SQLite would stop the event loop, and so the renewal of the lease.
     db.exec('pragma busy_timeout = 0');
@@ -275,11 +270,13 @@ class SqliteDatabase implements Database {
   #commitSoon(): void {
     if (this.#isCommitDue) return;
     this.#isCommitDue = true;
-    this.#atEndOfTurn(() => {
+    const commit = (): void => {
       this.#isCommitDue = false;
       // A call that uses the connection now commits, or calls this function again.
       if (!this.#isUsed) void this.#exclusively(() => this.#commit());
-    });
+    };
+    if (this.#environment.atEndOfTurn === undefined) commit();
+    else this.#environment.atEndOfTurn(commit);
   }
 
   /** Commits the open group, if there is one. Never rejects: its transactions do. */
