@@ -201,8 +201,10 @@ function checkImport(
     return null;
   }
   if (target === module) {
-    const [own, other] = [positionInOrder(module, file), positionInOrder(module, to)];
-    if (other > own) report('import-order', `${posix.dirname(file)} comes before ${to} in the order of FOLDERS`);
+    const isUpward = Object.keys(FOLDERS)
+      .filter((root) => file.startsWith(root) && to.startsWith(root))
+      .some((root) => positionInOrder(root, to) > positionInOrder(root, file));
+    if (isUpward) report('import-order', `${posix.dirname(file)} comes before ${to} in the order of FOLDERS`);
     return to;
   }
   const allowed = SIDEWAYS.some(
@@ -318,12 +320,12 @@ function walk(root: AstNode, visit: Visit): void {
   into(root, root, '', false);
 }
 
-/** Position of a file, or else of its folder, in the order of its module. Others come last. */
-function positionInOrder({ path }: Module, file: string): number {
-  const order = FOLDERS[path] ?? [];
+/** Position of a file, or else of its folder, in the order of `root`. Others come last. */
+function positionInOrder(root: string, file: string): number {
+  const order = FOLDERS[root]!;
   const find = (name = ''): number => order.findIndex((entry) => [entry].flat().includes(name));
-  const inModule = file.slice(path.length);
-  return [find(inModule), find(inModule.split('/')[0])].find((at) => at >= 0) ?? order.length;
+  const inRoot = file.slice(root.length);
+  return [find(inRoot), find(inRoot.split('/')[0])].find((at) => at >= 0) ?? order.length;
 }
 
 /** Reports each circle once, beginning with its first file in alphabetical order. */

@@ -16,7 +16,7 @@ export type { VersionCount } from './flow/inspection.ts';
 export { readQueuedRun, repairAcceptedRun } from './flow/loops/queued-runs.ts';
 export { childrenText } from './flow/record/children-text.ts';
 export { awaitedBeforeEnd, settlementsOf } from './flow/record/undo-progress.ts';
-export type { RunName } from './flow/record/describe-run.ts';
+export type { RunName } from './flow/records.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
 export type {

@@ -3,7 +3,7 @@
  * It is reported by a warning and a metric.
  */
 import type { KitContext } from '../types.ts';
-import type { RunName } from './record/describe-run.ts';
+import type { RunName } from './records.ts';
 
 const CAUSES = {
   unknown_outcome: 'may have taken effect. The run is stuck until the outcome is known',

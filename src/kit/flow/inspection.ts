@@ -2,9 +2,8 @@
 import type { Client } from '../../client/index.ts';
 import { inParallel } from '../in-parallel.ts';
 import { checkPart } from '../keys.ts';
-import type { RunName } from './record/describe-run.ts';
 import { RunScan } from './record/run-scan.ts';
-import type { RunRecord } from './records.ts';
+import type { RunName, RunRecord } from './records.ts';
 import type { ExportedRun } from './run-export.ts';
 import { Journal } from './run/journal/journal.ts';
 

@@ -195,3 +195,9 @@ export function parseEntry(text: string): JournalEntry {
   const entry = JSON.parse(text) as JournalEntry;
   return entry.next === undefined ? entry : { isOptional: false, ...entry };
 }
+
+/** Returns the first call that has taken effect irreversibly, or null. */
+export function passedStep(entries: Iterable<readonly [string, JournalEntry]>): string | null {
+  for (const [name, { isIrreversible, isUnresolved }] of entries) if (isIrreversible && !isUnresolved) return name;
+  return null;
+}

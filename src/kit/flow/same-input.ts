@@ -5,7 +5,8 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import { KvorumError } from '../../errors.ts';
-import { inputVersionOf, restartsOf, type FinishedRun, type RunRecord } from './records.ts';
+import { inputVersionOf, restartsOf, type FinishedRun, type RunName, type RunRecord } from './records.ts';
+import { storedError, type StoredError } from './stored-error.ts';
 
 /** Record of a run, open or finished. */
 export type StoredStart = RunRecord & Partial<FinishedRun>;
@@ -43,4 +44,10 @@ export function checkSameInput(start: AskedStart, found: StoredStart | null): vo
 function hasOriginalInput({ run, input, origin, row, isContinued, isInputShortened }: StoredStart): boolean {
   const isFirstRound = origin === undefined && isContinued !== true && (row?.origin ?? run) === run;
   return input !== undefined && isInputShortened !== true && isFirstRound && restartsOf(run).count === 0;
+}
+
+/** Returns the error that a parent gets if the id of its child belongs to another run. */
+export function idInUse({ flow, id }: RunName): StoredError {
+  const message = `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
+  return storedError(new KvorumError('ERR_CAS_FAILED', message));
 }

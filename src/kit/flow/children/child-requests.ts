@@ -4,19 +4,19 @@
  */
 import { createRevision, del, exists, get, missing, modRevision } from '../../../client/index.ts';
 import type { Client, Entry, Operation, Shard } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import { isSameRun, NO_CALL, TURN_MESSAGE } from '../loops/loop-messages.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
 import { bytesOf, RUN_FORMAT, startFields } from '../records.ts';
-import type { ChildOutcome, FinishedRun, ParentLink, RunRecord } from '../records.ts';
+import type { FinishedRun, ParentLink, RunRecord } from '../records.ts';
 import { putJson } from '../repair/repair-calls.ts';
 import { requestsKey } from '../repair/repair-request.ts';
 import { flowItemWrite, NOW } from '../requests.ts';
 import { childRunId } from '../run-id.ts';
 import { putText } from '../run/waits/early-messages.ts';
-import { storedError, type StoredError } from '../stored-error.ts';
+import { idInUse } from '../same-input.ts';
+import type { StoredError } from '../stored-error.ts';
 import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILD_CAUSE, END_PART, MAX_CHILD_BYTES } from './child-keys.ts';
 import type { ChildSlot } from './child-keys.ts';
 import { commitShared } from './shared-commits.ts';
@@ -37,7 +37,6 @@ export interface ChildStart extends ChildSlot {
 
 /** Longest message of an error that is too large for an outcome, in characters. */
 const MAX_MESSAGE = 1000;
-const PAGE = 1000;
 /** Number of children that one commit starts: half a batch, with up to four operations each. */
 const MAX_STARTS = 24;
 const CHECK_CAUSE = 'check';
@@ -211,18 +210,6 @@ export async function hasSlots(client: Client, { slots }: CallKeys, signal: Abor
   return (await client.keys({ prefix: slots, limit: 1, signal })).entries.length > 0;
 }
 
-/** Reads the outcomes of a call that has no slot left, in the order of its children. */
-export async function readOutcomes(client: Client, { outcomes }: CallKeys): Promise<ChildOutcome[]> {
-  const all: ChildOutcome[] = [];
-  let cursor: string | null = null;
-  do {
-    const page = await client.list({ prefix: outcomes, limit: PAGE, ...(cursor !== null && { cursor }) });
-    for (const { value } of page.entries) all.push(JSON.parse(value) as ChildOutcome);
-    cursor = page.nextCursor;
-  } while (cursor !== null);
-  return all;
-}
-
 /** Returns the context of the cell that has the run of this id. */
 export function contextOf(context: KitContext, id: string): KitContext {
   return context.cell?.contextOf(id) ?? context;
@@ -261,11 +248,6 @@ function cancelRequest({ keys, service }: KitContext, child: ChildStart, run: st
     isOfParent: true,
     ...(revision !== undefined && { createRevision: revision }),
   });
-}
-
-export function idInUse({ flow, id }: Pick<ChildStart, 'flow' | 'id'>): StoredError {
-  const message = `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
-  return storedError(new KvorumError('ERR_CAS_FAILED', message));
 }
 
 /** A long error keeps the fields on which programs decide. */

@@ -27,12 +27,12 @@ import type { ChildEntry } from '../journal-entry.ts';
 import type { ChildOutcome, ChildrenState } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import { readOutcomes, type Journal } from '../run/journal/journal.ts';
 import { runInvariant, RunInvariantError } from '../run/run-invariants.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { checkChildCount, type ChildCall } from './child-call.ts';
 import { bytesOfList, CallKeys, CHILD_CAUSE, indexOfKey, SHOWN_CHILDREN, type ChildSlot } from './child-keys.ts';
-import { checkChild, contextOf, ensureChild, hasSlots, readOutcomes, startChildren, wakeUp } from './child-requests.ts';
+import { checkChild, contextOf, ensureChild, hasSlots, startChildren, wakeUp } from './child-requests.ts';
 import type { ChildStart } from './child-requests.ts';
 
 interface ParentRun extends OwnedRun {

@@ -11,10 +11,9 @@
  * may still change, the journal gets a new version stamp and is copied whole under a new name.
  * The other copies of the id are then deleted.
  */
-import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
-import type { RunRecord } from '../records.ts';
+import type { RunName, RunRecord } from '../records.ts';
 import type { Journal } from '../run/journal/journal.ts';
 import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
 import { putBack, write, type CopyOwner } from './put-back.ts';

@@ -8,8 +8,8 @@
 import type { Database, Sql } from '../../database/types.ts';
 import { shardOf } from '../../keys.ts';
 import { takenKey } from '../../tx/done.ts';
-import type { RunName } from '../record/describe-run.ts';
 import { executeForRows, type Row, type RowStatement } from '../record/row-statements.ts';
+import type { RunName } from '../records.ts';
 import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
 
 /** Changes to the copies of one id. */

@@ -4,7 +4,7 @@
  */
 import type { KitContext } from '../../types.ts';
 import { reportDoubt } from '../doubts.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 
 /** Interval of the looks at all waits, which cost less than a timer for each commit. */
 const LOOK_MS = 250;

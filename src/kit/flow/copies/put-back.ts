@@ -12,30 +12,45 @@
  * shard (shard-ends.ts), and neither store has its end. A copy whose run has provably ended is
  * deleted. In doubt, the copy stays in the database, and is reported.
  */
-import { del, delPrefix, put, type Entry, type Operation } from '../../../client/index.ts';
+import { del, delPrefix, put, type Entry, type Operation, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { shardOf } from '../../keys.ts';
 import { DONE_RETENTION_MS } from '../../tx/cleaner.ts';
 import { takenAmong } from '../../tx/done.ts';
+import type { KitContext } from '../../types.ts';
 import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILDREN_PART, END_PART, SIGNAL_PART } from '../children/child-keys.ts';
-import type { RunName } from '../record/describe-run.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
+import type { RunName } from '../records.ts';
 import { NOW } from '../requests.ts';
 import { originOf } from '../run-id.ts';
 import { decisionsKey, Journal, readAll } from '../run/journal/journal.ts';
 import { needsStopBarrier } from '../run/journal/stop-barrier.ts';
 import { STOP_BARRIER_PART, STOP_BARRIER_TEXT } from '../stop/stored-stop.ts';
-import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
 import { markCopy, markEnded } from './find-lost-writes.ts';
 import { confirmGrant, hasBegunEmpty } from './marks.ts';
+import type { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText, type Parts } from './version-stamp.ts';
 
-export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
+/** Services of the shard's owner that the return of lost runs needs. */
+export interface CopyOwner {
+  readonly context: KitContext;
+  readonly shard: Shard;
+  readonly ends: ShardEnds;
+  /** Aborts when no further step may begin. */
+  readonly stopping: AbortSignal;
+  /** Takes back `RunOwner.isFirst` for the run with this key. */
+  distrust(key: string): void;
+  /**
+   * Writes to the cluster. Resolves with false if the shard was lost. `isEnding`: whether the run
+   * will end, so that the write must succeed in a full store, too. Called for each repetition.
+   */
+  write(operations: readonly Operation[], isEnding?: () => boolean): Promise<boolean>;
+}
 
 /** Operations of one commit, and the size of its values in characters. */
 const COMMIT_OPERATIONS = 100;

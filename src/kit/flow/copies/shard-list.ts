@@ -1,7 +1,7 @@
 /** Lists the runs of a shard and their copies, by the key of the run, for a comparison. */
 import type { ServiceKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { STAMP_PART } from './version-stamp.ts';
 

@@ -1,7 +1,6 @@
 /** Reads a journal from the cluster, for a copy that takes all of it at once. */
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
-import type { RunRecord } from '../records.ts';
+import type { RunName, RunRecord } from '../records.ts';
 import { readAll } from '../run/journal/journal.ts';
 import { isCopied, isCopyOfRound, parseStamp, STAMP_PART, type CopiedCommit } from './version-stamp.ts';
 

@@ -6,7 +6,7 @@
 import { randomId } from '../../../base/random-id.ts';
 import { endOf, joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 import { ensureRun } from '../requests.ts';
 import type { Journal } from '../run/journal/journal.ts';
 

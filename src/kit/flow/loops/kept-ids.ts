@@ -4,8 +4,7 @@
  */
 import { del, modRevision, put, type Entry, type Operation, type Shard } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
-import { bytesOf } from '../records.ts';
+import { bytesOf, type RunName } from '../records.ts';
 import { REMEMBERED_IDS } from './loop-messages.ts';
 
 /** Size of the records of a shard after a trim: 64 MiB for a service. */

@@ -2,7 +2,7 @@
  * Messages between the loop of a key and the runs that it executes one at a time. See ADR 0060.
  * The loop is a run of the flow that `oneAtATime` returns, and its id is the key.
  */
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 
 /** Functions of the flows that `oneAtATime` has returned. */
 export const loopFunctions = new WeakSet<object>();

@@ -10,8 +10,7 @@
  */
 import type { Client } from '../../../client/index.ts';
 import type { ServiceKeys } from '../../keys.ts';
-import type { RunName } from '../record/describe-run.ts';
-import type { RunRecord, StoredMessage } from '../records.ts';
+import type { RunName, RunRecord, StoredMessage } from '../records.ts';
 import { QUEUED_MESSAGE, type NextRun } from './loop-messages.ts';
 
 /** Data of `QUEUED_MESSAGE`. */

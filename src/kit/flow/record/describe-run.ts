@@ -1,15 +1,10 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
 import { withInnermostCause } from '../../calls/error-text.ts';
 import { isUnresolved, type JournalEntry } from '../journal-entry.ts';
-import type { FinishedRun, RecordedStep, RunRecord } from '../records.ts';
+import type { FinishedRun, RecordedStep, RunName, RunRecord } from '../records.ts';
 import { haltOf } from '../stop/stored-stop.ts';
 import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
 import { undoneStepsOf } from './undo-progress.ts';
-
-export interface RunName {
-  readonly flow: string;
-  readonly id: string;
-}
 
 /** `name`: as the journal has it, with `encodeURIComponent`. */
 export type NamedEntry = readonly [name: string, entry: JournalEntry];

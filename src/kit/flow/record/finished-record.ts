@@ -2,6 +2,7 @@
  * Makes the record of a run that ends. Invariant: the record has at most `MAX_RECORD_BYTES` beside
  * the result or error, which is never shortened.
  */
+import { passedStep } from '../journal-entry.ts';
 import { bytesOf, inputVersionOf } from '../records.ts';
 import type {
   FinishedRun,
@@ -13,7 +14,6 @@ import type {
 } from '../records.ts';
 import type { JournalEntry } from '../journal-entry.ts';
 import type { StoredError } from '../stored-error.ts';
-import { passedStep } from '../run/end/point-of-no-return.ts';
 import { describeChildren, inOrder, OTHER_STEPS, type NamedEntry } from './describe-run.ts';
 import type { RunRepair, UnreadMessages } from './run-description.ts';
 

@@ -2,9 +2,9 @@
 import { checkPart, ServiceKeys } from '../../keys.ts';
 import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN, type ChildSlot } from '../children/child-keys.ts';
 import { parseEntry, type JournalEntry } from '../journal-entry.ts';
-import type { FinishedRun, RunRecord, WholeInput } from '../records.ts';
+import type { FinishedRun, RunName, RunRecord, WholeInput } from '../records.ts';
 import { actionOf, requestsKey } from '../repair/repair-request.ts';
-import { describeFinishedRun, describeOpenRun, type NamedEntry, type OpenRun, type RunName } from './describe-run.ts';
+import { describeFinishedRun, describeOpenRun, type NamedEntry, type OpenRun } from './describe-run.ts';
 import type { RunDescription } from './run-description.ts';
 
 interface StoredEntry {

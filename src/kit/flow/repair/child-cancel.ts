@@ -9,8 +9,7 @@ import { currentContext } from '../../calls/call-context.ts';
 import { currentStep } from '../../calls/attempt-calls.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
-import type { RunRecord } from '../records.ts';
+import type { RunName, RunRecord } from '../records.ts';
 import { newRunId, originOf } from '../run-id.ts';
 import { repairRun } from './repair-calls.ts';
 

@@ -3,7 +3,7 @@ import { isTransient } from '../../../base/retry.ts';
 import { del, put, type Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 import type { ResultLease } from '../result-lease.ts';
 import { refusalError } from './repair-calls.ts';
 import { actionOf, refusalKey, type RepairRefusal, type RepairRequest } from './repair-request.ts';

@@ -2,7 +2,7 @@
 import { checkOptions, type OptionNames } from '../../options.ts';
 import type { KitContext } from '../../types.ts';
 import { clientsOf, repairAcceptedRun } from '../loops/queued-runs.ts';
-import type { RunName } from '../record/describe-run.ts';
+import type { RunName } from '../records.ts';
 import type { RepairResult } from './repair-calls.ts';
 import type { Repair, RepairAction } from './repair-request.ts';
 

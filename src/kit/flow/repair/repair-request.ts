@@ -5,8 +5,8 @@
  * deliver it at no cost, before all other timers of the shard. See ADR 0033.
  */
 import { joined, shardOf, type ServiceKeys } from '../../keys.ts';
-import type { RunName } from '../record/describe-run.ts';
 import type { RunRepair } from '../record/run-description.ts';
+import type { RunName } from '../records.ts';
 
 export type Repair =
   | { readonly action: 'cancel'; readonly reason?: string | undefined }

@@ -6,17 +6,11 @@
  * A run without undos ends as usual, except if a step has used up its attempts: the only repair of
  * a failed run is a restart, which would pay again.
  */
-import type { JournalEntry } from '../../journal-entry.ts';
+import { passedStep } from '../../journal-entry.ts';
 import { shortProblem, type RunStop } from '../../stop/run-stop.ts';
 import { storedMessage } from '../../stored-error.ts';
 import type { Journal } from '../journal/journal.ts';
 import { hasLaterSteps } from '../steps/uncaught-errors.ts';
-
-/** Returns the first call that has taken effect irreversibly, or null. */
-export function passedStep(entries: Iterable<readonly [string, JournalEntry]>): string | null {
-  for (const [name, { isIrreversible, isUnresolved }] of entries) if (isIrreversible && !isUnresolved) return name;
-  return null;
-}
 
 /** The code calls an irreversible step. Other code or an older release may have finished it. */
 export function adoptIrreversible(journal: Journal, name: string): void {

@@ -28,7 +28,6 @@ import {
   SIGNAL_PART,
 } from '../../children/child-keys.ts';
 import { mergeWrites } from '../../../calls/step-scope.ts';
-import { readOutcomes } from '../../children/child-requests.ts';
 import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../../copies/version-stamp.ts';
 import type { CopiedCommit, VersionStamp } from '../../copies/version-stamp.ts';
 import type { RunRepair } from '../../record/run-description.ts';
@@ -50,6 +49,9 @@ import type {
 } from '../../records.ts';
 import type { ExportedRun } from '../../run-export.ts';
 import type { StoredError } from '../../stored-error.ts';
+
+/** Outcomes of children that are listed at a time. */
+const OUTCOMES_PAGE = 1000;
 
 export interface Message extends StoredMessage {
   readonly id: string;
@@ -849,4 +851,16 @@ async function readAroundMessages(client: Client, key: string): ReturnType<typeo
 function uncountedBytes({ write, undoWrite, follows, givenAfter, waitsForReplay }: JournalEntry): number {
   if ((write ?? undoWrite ?? follows ?? givenAfter ?? waitsForReplay) === undefined) return 0;
   return bytesOf(JSON.stringify({ write, undoWrite, follows, givenAfter, waitsForReplay })) - 1;
+}
+
+/** Reads the outcomes of a call that has no slot left, in the order of its children. */
+export async function readOutcomes(client: Client, { outcomes }: CallKeys): Promise<ChildOutcome[]> {
+  const all: ChildOutcome[] = [];
+  let cursor: string | null = null;
+  do {
+    const page = await client.list({ prefix: outcomes, limit: OUTCOMES_PAGE, ...(cursor !== null && { cursor }) });
+    for (const { value } of page.entries) all.push(JSON.parse(value) as ChildOutcome);
+    cursor = page.nextCursor;
+  } while (cursor !== null);
+  return all;
 }
