@@ -53,7 +53,11 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     summary: 'builds services: durable flows, transactions with an outbox, events, calls and settings',
     topics: [
       topic('Services', 'workflows/running-a-service.md', /kit\/service\b/u),
-      topic('Flows', 'workflows/flows.md', /\/flow\/(?!record|repair)|non-retryable-error/u),
+      topic(
+        'Flows',
+        'workflows/flows.md',
+        /\/flow\/(?!record|repair|stored\/run-description|api\/cancelled-error)|non-retryable-error/u,
+      ),
       topic('Look-up and repair of runs', 'workflows/stuck-runs.md', /\/flow\//u),
       topic('Transactions and databases', 'workflows/events.md', /\/(?:tx|database)\//u),
       topic('Events', 'workflows/events.md', /\/(?:topic|schema)\//u),

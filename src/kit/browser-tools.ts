@@ -15,13 +15,13 @@ export type {
   RunRepair,
   RunState,
   StepDescription,
-} from './flow/record/run-description.ts';
+} from './flow/stored/run-description.ts';
 export { FINAL_STATES, isFinal, listRuns, OPEN_STATES, sleepName } from './flow/record/run-list.ts';
 export type { RunInfo, RunList } from './flow/record/run-list.ts';
 export type { SpanReader } from './flow/record/run-scan.ts';
 export { haltOf } from './flow/stop/stored-stop.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
 export type { RepairClient, RepairCommit } from './flow/repair/repair-calls.ts';
-export type { Repair, RepairAction } from './flow/repair/repair-request.ts';
+export type { Repair, RepairAction } from './flow/stored/repair-request.ts';
 export { concernsUndo, refusalOf, unsettledSteps } from './flow/repair/repair-rules.ts';
 export { ServiceKeys, shardOf, SHARDS } from './keys.ts';

@@ -19,7 +19,7 @@ export type { HttpClient, HttpClientOptions, HttpRequestOptions } from './http/h
 export type { OpenBreaker } from './http/http-clients.ts';
 export type { HttpAnswer } from './http/http-exchange.ts';
 export type { AcquireOptions, RateLimit, RateLimitOptions } from './rate-limit/rate-limit.ts';
-export type * from './flow/types.ts';
+export type * from './flow/api/types.ts';
 export type {
   ChildrenDescription,
   RunDescription,
@@ -29,7 +29,7 @@ export type {
   StepDescription,
   UndoDescription,
   UnreadMessages,
-} from './flow/record/run-description.ts';
+} from './flow/stored/run-description.ts';
 export type {
   LostWrite,
   LostWritesStop,
@@ -38,13 +38,13 @@ export type {
   UnknownOutcomeStop,
 } from './flow/stop/run-stop.ts';
 export { NonRetryableError } from './calls/non-retryable-error.ts';
-export { oneAtATime } from './flow/one-at-a-time.ts';
-export type { OneAtATime } from './flow/one-at-a-time.ts';
+export { oneAtATime } from './flow/loops/one-at-a-time.ts';
+export type { OneAtATime } from './flow/loops/one-at-a-time.ts';
 export { percent } from './setting/percent.ts';
 export type { Percentage, PercentSchema } from './setting/percent.ts';
 export type { Setting } from './setting/setting.ts';
 export type { CloseOptions, RequestServer } from './health/request-drain.ts';
-export { CancelledError } from './flow/repair/cancelled-error.ts';
+export { CancelledError } from './flow/api/cancelled-error.ts';
 export type { RepairResult } from './flow/repair/repair-calls.ts';
 export type { CancelOptions, RepairOptions, RestartOptions, SettleOptions } from './flow/repair/repair-options.ts';
 export { postgres } from './database/postgres.ts';
@@ -54,7 +54,7 @@ export { sqlite } from './database/sqlite.ts';
 export type { SqliteConnection } from './database/sqlite-statement.ts';
 export { kitTableStatements } from './database/tables.ts';
 export type { Database, DatabaseOptions, QueryResult, Sql } from './database/types.ts';
-export type { ServiceTransaction } from './flow/service-transaction.ts';
+export type { ServiceTransaction } from './flow/requests/service-transaction.ts';
 export type { TransactionOptions } from './tx/transactions.ts';
 export type { Transaction } from './tx/types.ts';
 export { ERRORS, KvorumError } from '../errors.ts';

@@ -11,12 +11,12 @@ export type { PostgresPool } from './database/postgres.ts';
 export { sqlite } from './database/sqlite.ts';
 export { kitTableStatements } from './database/tables.ts';
 export type { Database } from './database/types.ts';
-export { countVersions, exportRuns } from './flow/inspection.ts';
-export type { VersionCount } from './flow/inspection.ts';
+export { countVersions, exportRuns } from './flow/record/inspection.ts';
+export type { VersionCount } from './flow/record/inspection.ts';
 export { readQueuedRun, repairAcceptedRun } from './flow/loops/queued-runs.ts';
 export { childrenText } from './flow/record/children-text.ts';
 export { awaitedBeforeEnd, settlementsOf } from './flow/record/undo-progress.ts';
-export type { RunName } from './flow/records.ts';
+export type { RunName } from './flow/stored/records.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
 export type {
@@ -25,15 +25,15 @@ export type {
   RunRepair,
   StepDescription,
   UndoDescription,
-} from './flow/record/run-description.ts';
+} from './flow/stored/run-description.ts';
 export { isFinal, listRuns, mostUrgentFirst } from './flow/record/run-list.ts';
 export type { RunInfo } from './flow/record/run-list.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';
 export type { RepairResult } from './flow/repair/repair-calls.ts';
-export type { Repair } from './flow/repair/repair-request.ts';
+export type { Repair } from './flow/stored/repair-request.ts';
 export { selectEndedRuns, selectOpenRuns } from './flow/repair/run-selection.ts';
 export type { SelectedRun } from './flow/repair/run-selection.ts';
-export { findRun, idOfMessage, sendMessage, startRun } from './flow/requests.ts';
+export { findRun, idOfMessage, sendMessage, startRun } from './flow/requests/requests.ts';
 export { continueRun } from './flow/run/replay/decisions.ts';
 export { inParallel } from './in-parallel.ts';
 export { ServiceKeys, SHARDS } from './keys.ts';

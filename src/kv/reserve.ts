@@ -14,7 +14,7 @@
  *
  * Replicas refuse writes by this file, so it belongs to feature levels 10 and 11, and must not
  * change. That includes the paths, which are those of src/kit/keys.ts and
- * src/kit/flow/children/child-keys.ts.
+ * src/kit/flow/stored/child-keys.ts.
  */
 import { presentVersion, type Growth, type Writes } from './growth.ts';
 import { RESERVED_START } from './keys.ts';

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js';
 
 import { KvorumError } from '../errors.ts';
-import type { ExportedRun, RunsExport } from '../kit/flow/run-export.ts';
+import type { ExportedRun, RunsExport } from '../kit/flow/stored/run-export.ts';
 import type { DeclaredFlow } from '../kit/flow/run/run-types.ts';
 import type { SimProcessMain } from './processes/sim-process.ts';
 import { simCluster } from './sim-cluster.ts';

@@ -14,8 +14,8 @@ import { txnRequest } from '../../src/client/txn.ts';
 import { repairParked, repairRun } from '../../src/kit/browser-tools.ts';
 import type { RepairClient, RepairCommit } from '../../src/kit/browser-tools.ts';
 import { describeFinishedRun, describeOpenRun } from '../../src/kit/flow/record/describe-run.ts';
-import type { JournalEntry } from '../../src/kit/flow/journal-entry.ts';
-import type { FinishedRun, RunRecord } from '../../src/kit/flow/records.ts';
+import type { JournalEntry } from '../../src/kit/flow/stored/journal-entry.ts';
+import type { FinishedRun, RunRecord } from '../../src/kit/flow/stored/records.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { listOf } from './key-list.ts';
 

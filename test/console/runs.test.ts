@@ -6,7 +6,7 @@ import { readProblems } from '../../console/state/flow-problems.ts';
 import { servicesOf } from '../../console/state/run-records.ts';
 import { readRuns, spanReaderOf } from '../../console/state/runs.ts';
 import type { ListKeys } from '../../console/state/types.ts';
-import type { RunState } from '../../src/kit/flow/record/run-description.ts';
+import type { RunState } from '../../src/kit/flow/stored/run-description.ts';
 import { FINAL_STATES, isFinal, listRuns, OPEN_STATES } from '../../src/kit/flow/record/run-list.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import * as fc from '../support/property.ts';

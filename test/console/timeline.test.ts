@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { timelineOf } from '../../console/state/timeline.ts';
 import type { TimedRun } from '../../console/state/timeline.ts';
 import { describeOpenRun } from '../../src/kit/flow/record/describe-run.ts';
-import type { JournalEntry } from '../../src/kit/flow/journal-entry.ts';
+import type { JournalEntry } from '../../src/kit/flow/stored/journal-entry.ts';
 
 type Step = JournalEntry & { readonly name: string };
 

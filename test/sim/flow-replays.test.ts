@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
-import { sendMessage, startRun } from '../../src/kit/flow/requests.ts';
+import { sendMessage, startRun } from '../../src/kit/flow/requests/requests.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import type { KitContext } from '../../src/kit/types.ts';

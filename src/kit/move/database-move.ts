@@ -6,7 +6,7 @@ import { FENCE_SCOPE } from '../cells/cell-shard.ts';
 import { hasClusterRows, layoutName, storedLayout } from '../cells/database-layout.ts';
 import { movesName } from '../cells/late-rows.ts';
 import type { Database, Sql } from '../database/types.ts';
-import { performFlowItem } from '../flow/requests.ts';
+import { performFlowItem } from '../flow/requests/requests.ts';
 import { endOf, ServiceKeys, SHARDS, sortable, TopicKeys } from '../keys.ts';
 import { listTopicNames } from '../names/known-names.ts';
 import type { StoredPosition } from '../topic/subscriber/stored-progress.ts';

@@ -7,7 +7,7 @@ import { counted } from '../start-move/drain-check.ts';
 import { closedSize, readMovedMark } from '../cells/moved-mark.ts';
 import { spaceOf } from '../cells/service-space.ts';
 import type { Database } from '../database/types.ts';
-import { NEVER } from '../flow/repair/repair-request.ts';
+import { NEVER } from '../flow/stored/repair-request.ts';
 import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { foldersOf, listTopicNames, servicesOfTopic, shardCountOf } from '../names/known-names.ts';
 import { checkDatabase } from './database-move.ts';

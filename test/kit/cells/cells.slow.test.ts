@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { Cells } from '../../../src/client/cells/cells.ts';
 import { cellOfKey } from '../../../src/kit/cells/cell-place.ts';
 import { service, topic, type Run } from '../../../src/kit/index.ts';
-import { runIdOf } from '../../../src/kit/flow/flow-schedule.ts';
+import { runIdOf } from '../../../src/kit/flow/schedules/flow-schedule.ts';
 import { shardOf } from '../../../src/kit/keys.ts';
 import { listParked, requestParked } from '../../../src/kit/topic/inspection.ts';
 import { alone, keyIn, orderEvents, Shop } from './shop.ts';

@@ -5,7 +5,7 @@ import { KvorumError } from '../../../src/errors.ts';
 import type { ErrorCode } from '../../../src/errors.ts';
 import type { Flows } from '../../../src/kit/flow/flows.ts';
 import { readRun } from '../../../src/kit/flow/record/read-run.ts';
-import { restoredError, storedError, storedMessage } from '../../../src/kit/flow/stored-error.ts';
+import { restoredError, storedError, storedMessage } from '../../../src/kit/flow/stored/stored-error.ts';
 import { CancelledError, NonRetryableError } from '../../../src/kit/index.ts';
 import * as fc from '../../support/property.ts';
 import { FlowWorld } from './flow-world.ts';

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 
 import type { Flows } from '../../../src/kit/flow/flows.ts';
-import type { JournalEntry } from '../../../src/kit/flow/journal-entry.ts';
-import { Journal } from '../../../src/kit/flow/run/journal/journal.ts';
+import type { JournalEntry } from '../../../src/kit/flow/stored/journal-entry.ts';
+import { Journal } from '../../../src/kit/flow/stored/journal.ts';
 import { FlowWorld } from './flow-world.ts';
 
 let world: FlowWorld;

@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest';
 import { put } from '../../../src/client/index.ts';
 import type { Entry } from '../../../src/client/index.ts';
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
-import type { Repair } from '../../../src/kit/flow/repair/repair-request.ts';
+import type { Repair } from '../../../src/kit/flow/stored/repair-request.ts';
 import { service, sqlite } from '../../../src/kit/index.ts';
 import type { Database, Flow, RunDescription, Service, ServiceOptions, StepAttempt } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';

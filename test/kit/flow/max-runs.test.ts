@@ -3,8 +3,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { runInContext } from '../../../src/kit/calls/call-context.ts';
-import { startRun } from '../../../src/kit/flow/requests.ts';
-import type { Flow } from '../../../src/kit/flow/types.ts';
+import { startRun } from '../../../src/kit/flow/requests/requests.ts';
+import type { Flow } from '../../../src/kit/flow/api/types.ts';
 import { service, sqlite } from '../../../src/kit/index.ts';
 import type { Service, ServiceOptions } from '../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../src/kit/keys.ts';

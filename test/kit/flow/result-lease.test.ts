@@ -1,7 +1,7 @@
 /** Results of runs share leases, but only so many that their end is a short entry. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { ResultLease } from '../../../src/kit/flow/result-lease.ts';
+import { ResultLease } from '../../../src/kit/flow/record/result-lease.ts';
 import { ServiceKeys } from '../../../src/kit/keys.ts';
 import type { KitContext } from '../../../src/kit/types.ts';
 import { simCluster } from '../../../src/testing/index.ts';

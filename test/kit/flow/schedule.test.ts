@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest';
 
-import { parseSchedule } from '../../../src/kit/flow/schedule.ts';
+import { parseSchedule } from '../../../src/kit/flow/schedules/schedule.ts';
 import { service, type FlowOptions } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { SimProcess } from '../sim-process.ts';

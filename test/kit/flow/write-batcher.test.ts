@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { put, type Shard } from '../../../src/client/index.ts';
 import { ownedShard } from '../../../src/kit/cells/cell-shard.ts';
-import { WriteBatcher } from '../../../src/kit/flow/write-batcher.ts';
+import { WriteBatcher } from '../../../src/kit/flow/shard/write-batcher.ts';
 import type { KitContext } from '../../../src/kit/types.ts';
 import { VirtualTime } from '../../../src/testing/virtual-time.ts';
 

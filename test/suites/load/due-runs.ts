@@ -15,9 +15,9 @@ import { parseArgs } from 'node:util';
 
 import { connect, put } from '../../../src/client/index.ts';
 import type { Client, PutOperation } from '../../../src/client/index.ts';
-import { RUN_FORMAT } from '../../../src/kit/flow/records.ts';
-import type { JournalEntry } from '../../../src/kit/flow/journal-entry.ts';
-import type { RunRecord } from '../../../src/kit/flow/records.ts';
+import { RUN_FORMAT } from '../../../src/kit/flow/stored/records.ts';
+import type { JournalEntry } from '../../../src/kit/flow/stored/journal-entry.ts';
+import type { RunRecord } from '../../../src/kit/flow/stored/records.ts';
 import { inParallel } from '../../../src/kit/in-parallel.ts';
 import { joined, ServiceKeys } from '../../../src/kit/keys.ts';
 import { Cluster, STABLE } from '../../support/processes/node-cluster.ts';

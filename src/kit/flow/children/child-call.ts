@@ -2,13 +2,13 @@
 import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
-import type { JournalEntry } from '../journal-entry.ts';
-import { asJson, bytesOf, type ChildOutcome, type StoredValue } from '../records.ts';
-import { digestOfIds } from '../run-id.ts';
+import type { JournalEntry } from '../stored/journal-entry.ts';
+import { asJson, bytesOf, type ChildOutcome, type StoredValue } from '../stored/records.ts';
+import { digestOfIds } from '../stored/run-id.ts';
 import { valueOf } from '../run/calls/call-results.ts';
 import { Misuse } from '../run/calls/misuse.ts';
-import type { ChildUndoAttempt, StepChanges } from '../types.ts';
-import { MAX_CHILD_BYTES, MAX_CHILDREN, type ChildSlot } from './child-keys.ts';
+import type { ChildUndoAttempt, StepChanges } from '../api/types.ts';
+import { MAX_CHILD_BYTES, MAX_CHILDREN, type ChildSlot } from '../stored/child-keys.ts';
 
 export interface ChildCall extends StepChanges {
   /** As the code has it. A single child has the name `child/FLOW/ID`. */

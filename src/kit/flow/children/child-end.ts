@@ -7,7 +7,7 @@ import { Backoff } from '../../../base/backoff.ts';
 import { pause } from '../../../base/environment.ts';
 import { isTransient } from '../../../base/retry.ts';
 import { KvorumError } from '../../../errors.ts';
-import type { FinishedRun, ParentLink } from '../records.ts';
+import type { FinishedRun, ParentLink } from '../stored/records.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { contextOf, deliverOutcome } from './child-requests.ts';
 

@@ -11,10 +11,10 @@ import { shardOf } from '../../keys.ts';
 import { unpublishedMessages } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
 import { recoveredShards } from '../copies/marks.ts';
-import { NOW } from '../requests.ts';
-import { Journal } from '../run/journal/journal.ts';
+import { NOW } from '../requests/requests.ts';
+import { Journal } from '../stored/journal.ts';
 import type { OwnedRun } from '../run/run-types.ts';
-import { CallKeys, indexOfKey, type ChildSlot } from './child-keys.ts';
+import { CallKeys, indexOfKey, type ChildSlot } from '../stored/child-keys.ts';
 import { contextOf } from './child-requests.ts';
 
 interface GracingRun extends OwnedRun {

@@ -6,19 +6,19 @@ import { createRevision, del, exists, get, missing, modRevision } from '../../..
 import type { Client, Entry, Operation, Shard } from '../../../client/index.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import { isSameRun, NO_CALL, TURN_MESSAGE } from '../loops/loop-messages.ts';
+import { isSameRun, NO_CALL, TURN_MESSAGE } from '../stored/loop-messages.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
-import { bytesOf, RUN_FORMAT, startFields } from '../records.ts';
-import type { FinishedRun, ParentLink, RunRecord } from '../records.ts';
+import { bytesOf, RUN_FORMAT, startFields } from '../stored/records.ts';
+import type { FinishedRun, ParentLink, RunRecord } from '../stored/records.ts';
 import { putJson } from '../repair/repair-calls.ts';
-import { requestsKey } from '../repair/repair-request.ts';
-import { flowItemWrite, NOW } from '../requests.ts';
-import { childRunId } from '../run-id.ts';
-import { putText } from '../run/waits/early-messages.ts';
-import { idInUse } from '../same-input.ts';
-import type { StoredError } from '../stored-error.ts';
-import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILD_CAUSE, END_PART, MAX_CHILD_BYTES } from './child-keys.ts';
-import type { ChildSlot } from './child-keys.ts';
+import { requestsKey } from '../stored/repair-request.ts';
+import { flowItemWrite, NOW } from '../requests/requests.ts';
+import { childRunId } from '../stored/run-id.ts';
+import { putText } from '../requests/early-messages.ts';
+import { idInUse } from '../requests/same-input.ts';
+import type { StoredError } from '../stored/stored-error.ts';
+import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILD_CAUSE, END_PART, MAX_CHILD_BYTES } from '../stored/child-keys.ts';
+import type { ChildSlot } from '../stored/child-keys.ts';
 import { commitShared } from './shared-commits.ts';
 
 export interface ChildStart extends ChildSlot {

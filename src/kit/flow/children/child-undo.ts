@@ -7,12 +7,12 @@ import { currentAttempt } from '../../calls/attempt-calls.ts';
 import { currentContext, runInContext, shortKey } from '../../calls/call-context.ts';
 import { uuidOfKey } from '../../calls/short-keys.ts';
 import { inParallel } from '../../in-parallel.ts';
-import type { ChildOutcome } from '../records.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import type { ChildOutcome } from '../stored/records.ts';
+import type { Journal } from '../stored/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
-import type { ChildUndoAttempt, StepAttempt } from '../types.ts';
+import type { ChildUndoAttempt, StepAttempt } from '../api/types.ts';
 import { valueOfChild } from './child-call.ts';
-import { CallKeys } from './child-keys.ts';
+import { CallKeys } from '../stored/child-keys.ts';
 
 /** Number of children whose undos share a commit. A crash repeats at most these. */
 const PAGE = 50;

@@ -23,15 +23,22 @@ import { traceOf } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
 import { ensureChildOfLoop } from '../loops/loop-children.ts';
-import type { ChildEntry } from '../journal-entry.ts';
-import type { ChildOutcome, ChildrenState } from '../records.ts';
-import { digestOfIds } from '../run-id.ts';
+import type { ChildEntry } from '../stored/journal-entry.ts';
+import type { ChildOutcome, ChildrenState } from '../stored/records.ts';
+import { digestOfIds } from '../stored/run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
-import { readOutcomes, type Journal } from '../run/journal/journal.ts';
+import { readOutcomes, type Journal } from '../stored/journal.ts';
 import { runInvariant, RunInvariantError } from '../run/run-invariants.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { checkChildCount, type ChildCall } from './child-call.ts';
-import { bytesOfList, CallKeys, CHILD_CAUSE, indexOfKey, SHOWN_CHILDREN, type ChildSlot } from './child-keys.ts';
+import {
+  bytesOfList,
+  CallKeys,
+  CHILD_CAUSE,
+  indexOfKey,
+  SHOWN_CHILDREN,
+  type ChildSlot,
+} from '../stored/child-keys.ts';
 import { checkChild, contextOf, ensureChild, hasSlots, startChildren, wakeUp } from './child-requests.ts';
 import type { ChildStart } from './child-requests.ts';
 

@@ -13,11 +13,11 @@
  */
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
-import type { RunName, RunRecord } from '../records.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import type { RunName, RunRecord } from '../stored/records.ts';
+import type { Journal } from '../stored/journal.ts';
 import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
 import { putBack, write, type CopyOwner } from './put-back.ts';
-import { isAhead, isCopyOfRound } from './version-stamp.ts';
+import { isAhead, isCopyOfRound } from '../stored/version-stamp.ts';
 
 /**
  * Resolves with false if a copy was put back, so that the journal has to be read again, or if the

@@ -9,8 +9,8 @@ import type { Database, Sql } from '../../database/types.ts';
 import { shardOf } from '../../keys.ts';
 import { takenKey } from '../../tx/done.ts';
 import { executeForRows, type Row, type RowStatement } from '../record/row-statements.ts';
-import type { RunName } from '../records.ts';
-import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
+import type { RunName } from '../stored/records.ts';
+import type { CopiedCommit, Parts, VersionStamp } from '../stored/version-stamp.ts';
 
 /** Changes to the copies of one id. */
 export interface CopyChange extends RunName {

@@ -24,13 +24,13 @@ import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext } from '../../types.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
 import { refusalOf, withoutBuried, type RunRow } from '../record/runs-table.ts';
-import type { FinishedRun, RunName } from '../records.ts';
-import { Journal, readAll } from '../run/journal/journal.ts';
+import type { FinishedRun, RunName } from '../stored/records.ts';
+import { Journal, readAll } from '../stored/journal.ts';
 import { changeCopies, selectCopies, selectParts, type CopyChange, type StoredCopy } from './copies-table.ts';
 import { comparedShards, confirmGrant } from './marks.ts';
 import { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, parseStamp, STAMP_PART, type Parts } from './version-stamp.ts';
+import { isAhead, parseStamp, STAMP_PART, type Parts } from '../stored/version-stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
 /** See `RunHistory`. */

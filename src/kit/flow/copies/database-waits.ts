@@ -3,8 +3,8 @@
  * no time limit, but must not hold up a handoff: the next owner copies the run before it acts.
  */
 import type { KitContext } from '../../types.ts';
-import { reportDoubt } from '../doubts.ts';
-import type { RunName } from '../records.ts';
+import { reportDoubt } from '../record/doubts.ts';
+import type { RunName } from '../stored/records.ts';
 
 /** Interval of the looks at all waits, which cost less than a timer for each commit. */
 const LOOK_MS = 250;

@@ -14,8 +14,8 @@
 import { put, type Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
-import { RUN_FORMAT, type RunRecord, type RunWrite } from '../records.ts';
-import { Journal } from '../run/journal/journal.ts';
+import { RUN_FORMAT, type RunRecord, type RunWrite } from '../stored/records.ts';
+import { Journal } from '../stored/journal.ts';
 
 /** Whether the cluster may lack a write of the database. `present`: the journal in the cluster. */
 export async function isWriteLost(

@@ -23,11 +23,11 @@ import { inParallel } from '../../in-parallel.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import { refusalOf, withLockTimeout } from '../record/runs-table.ts';
-import type { RunName } from '../records.ts';
-import { storedMessage } from '../stored-error.ts';
+import type { RunName } from '../stored/records.ts';
+import { storedMessage } from '../stored/stored-error.ts';
 import { changeCopies, type CopyChange } from './copies-table.ts';
 import { DatabaseWaits, WAIT_MS } from './database-waits.ts';
-import type { CopiedCommit, Parts, VersionStamp } from './version-stamp.ts';
+import type { CopiedCommit, Parts, VersionStamp } from '../stored/version-stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
 export interface CopyRequest {

@@ -5,7 +5,7 @@ import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';
-import { readAll } from '../run/journal/journal.ts';
+import { readAll } from '../stored/journal.ts';
 
 /** Value of a mark. It names the shards that have recovered since the last restore. */
 export interface Mark {

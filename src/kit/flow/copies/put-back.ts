@@ -19,22 +19,22 @@ import { shardOf } from '../../keys.ts';
 import { DONE_RETENTION_MS } from '../../tx/cleaner.ts';
 import { takenAmong } from '../../tx/done.ts';
 import type { KitContext } from '../../types.ts';
-import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILDREN_PART, END_PART, SIGNAL_PART } from '../children/child-keys.ts';
+import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILDREN_PART, END_PART, SIGNAL_PART } from '../stored/child-keys.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { WrittenRow } from '../record/runs-table.ts';
-import type { RunName } from '../records.ts';
-import { NOW } from '../requests.ts';
-import { originOf } from '../run-id.ts';
-import { decisionsKey, Journal, readAll } from '../run/journal/journal.ts';
-import { needsStopBarrier } from '../run/journal/stop-barrier.ts';
+import type { RunName } from '../stored/records.ts';
+import { NOW } from '../requests/requests.ts';
+import { originOf } from '../stored/run-id.ts';
+import { decisionsKey, Journal, readAll } from '../stored/journal.ts';
+import { needsStopBarrier } from '../stored/stop-barrier.ts';
 import { STOP_BARRIER_PART, STOP_BARRIER_TEXT } from '../stop/stored-stop.ts';
-import { messageKey } from '../run/waits/early-messages.ts';
+import { messageKey } from '../requests/early-messages.ts';
 import { selectCopies, selectParts, type StoredCopy } from './copies-table.ts';
 import { markCopy, markEnded } from './find-lost-writes.ts';
 import { confirmGrant, hasBegunEmpty } from './marks.ts';
 import type { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
-import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText, type Parts } from './version-stamp.ts';
+import { isAhead, isOfEarlierRelease, parseStamp, STAMP_PART, stampText, type Parts } from '../stored/version-stamp.ts';
 
 /** Services of the shard's owner that the return of lost runs needs. */
 export interface CopyOwner {

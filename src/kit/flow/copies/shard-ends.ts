@@ -16,7 +16,7 @@
  */
 import { put, type Entry, type Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
-import type { VersionStamp } from './version-stamp.ts';
+import type { VersionStamp } from '../stored/version-stamp.ts';
 
 /** Time by which the numbers of a busy shard may be ahead of a right clock. */
 const MAX_LEAD_MS = 1000;

@@ -1,9 +1,9 @@
 /** Lists the runs of a shard and their copies, by the key of the run, for a comparison. */
 import type { ServiceKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../records.ts';
+import type { RunName } from '../stored/records.ts';
 import type { StoredCopy } from './copies-table.ts';
-import { STAMP_PART } from './version-stamp.ts';
+import { STAMP_PART } from '../stored/version-stamp.ts';
 
 /** Returns the runs that have had a copy, and the numbers of entries of all runs. */
 export async function listRuns(

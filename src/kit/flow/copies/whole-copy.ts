@@ -1,8 +1,8 @@
 /** Reads a journal from the cluster, for a copy that takes all of it at once. */
 import type { KitContext } from '../../types.ts';
-import type { RunName, RunRecord } from '../records.ts';
-import { readAll } from '../run/journal/journal.ts';
-import { isCopied, isCopyOfRound, parseStamp, STAMP_PART, type CopiedCommit } from './version-stamp.ts';
+import type { RunName, RunRecord } from '../stored/records.ts';
+import { readAll } from '../stored/journal.ts';
+import { isCopied, isCopyOfRound, parseStamp, STAMP_PART, type CopiedCommit } from '../stored/version-stamp.ts';
 
 /**
  * Resolves with null if the run has no stamp, or if an owner without copies has begun another

@@ -6,9 +6,9 @@
 import { randomId } from '../../../base/random-id.ts';
 import { endOf, joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../records.ts';
-import { ensureRun } from '../requests.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import type { RunName } from '../stored/records.ts';
+import { ensureRun } from '../requests/requests.ts';
+import type { Journal } from '../stored/journal.ts';
 
 /** Time for which a loop waits for its first message, which mostly follows the start at once. */
 const IDLE_MS = 3000;

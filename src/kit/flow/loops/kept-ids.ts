@@ -4,8 +4,8 @@
  */
 import { del, modRevision, put, type Entry, type Operation, type Shard } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
-import { bytesOf, type RunName } from '../records.ts';
-import { REMEMBERED_IDS } from './loop-messages.ts';
+import { bytesOf, type RunName } from '../stored/records.ts';
+import { REMEMBERED_IDS } from '../stored/loop-messages.ts';
 
 /** Size of the records of a shard after a trim: 64 MiB for a service. */
 const MAX_BYTES = 256 * 1024;

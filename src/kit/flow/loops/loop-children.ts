@@ -7,13 +7,13 @@ import type { KitContext } from '../../types.ts';
 import { contextOf, ensureChild, type ChildStart } from '../children/child-requests.ts';
 import { recoveredShards } from '../copies/marks.ts';
 import { refusalOf, selectRows } from '../record/runs-table.ts';
-import type { RunName } from '../records.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import type { RunName } from '../stored/records.ts';
+import type { Journal } from '../stored/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
-import { earlyPuts, expiryTimer } from '../run/waits/early-messages.ts';
+import { earlyPuts, expiryTimer } from '../requests/early-messages.ts';
 import { shardOf } from '../../keys.ts';
-import { isSameRun, NO_CALL, QUEUED_MESSAGE, RESTARTED } from './loop-messages.ts';
-import { markerOf, readMarkers, type QueueMarker, type StoredMarker } from './queue-markers.ts';
+import { isSameRun, NO_CALL, QUEUED_MESSAGE, RESTARTED } from '../stored/loop-messages.ts';
+import { markerOf, readMarkers, type QueueMarker, type StoredMarker } from '../stored/queue-markers.ts';
 
 /** Number of the newest rows of an id in which the loop looks for itself. */
 const MAX_ROWS = 50;

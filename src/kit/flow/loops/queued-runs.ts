@@ -14,17 +14,24 @@ import type { KitContext } from '../../types.ts';
 import { contextOf } from '../children/child-requests.ts';
 import { describeOpenRun } from '../record/describe-run.ts';
 import { readRun, type ServiceRun } from '../record/read-run.ts';
-import type { RunDescription } from '../record/run-description.ts';
-import { RUN_FORMAT, startFields, type RunRecord } from '../records.ts';
+import type { RunDescription } from '../stored/run-description.ts';
+import { RUN_FORMAT, startFields, type RunRecord } from '../stored/records.ts';
 import { awaitAnswer, newRequest, putJson, refusalError, repairIfExists, repairRun } from '../repair/repair-calls.ts';
 import type { RepairResult, RepairSettings } from '../repair/repair-calls.ts';
-import type { Repair } from '../repair/repair-request.ts';
+import type { Repair } from '../stored/repair-request.ts';
 import { conflict } from '../repair/repair-rules.ts';
-import { idOfMessage, NOW } from '../requests.ts';
-import { childRunId } from '../run-id.ts';
-import { putText } from '../run/waits/early-messages.ts';
-import { NEXT_MESSAGE, NO_CALL, type NextRun } from './loop-messages.ts';
-import { mayStart, nextRunOf, readMarkers, readQueued, type ServiceCell, type StoredMarker } from './queue-markers.ts';
+import { idOfMessage, NOW } from '../requests/requests.ts';
+import { childRunId } from '../stored/run-id.ts';
+import { putText } from '../requests/early-messages.ts';
+import { NEXT_MESSAGE, NO_CALL, type NextRun } from '../stored/loop-messages.ts';
+import {
+  mayStart,
+  nextRunOf,
+  readMarkers,
+  readQueued,
+  type ServiceCell,
+  type StoredMarker,
+} from '../stored/queue-markers.ts';
 
 /** Number of messages that a search for an input reads at a time. Each may be large. */
 const SEARCH_PAGE = 16;

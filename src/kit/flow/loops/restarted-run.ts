@@ -3,14 +3,14 @@
  * the flow: it asks the loop, waits for the answer, and continues as a child of the loop.
  */
 import { contextOf } from '../children/child-requests.ts';
-import type { Journal } from '../run/journal/journal.ts';
+import type { Journal } from '../stored/journal.ts';
 import { isUnbegun } from '../run/replay/flow-code.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { joined } from '../../keys.ts';
-import type { ParentLink } from '../records.ts';
-import { idOfMessage, sendMessage } from '../requests.ts';
-import type { FlowFunction, StepAttempt } from '../types.ts';
-import { NEXT_MESSAGE, NO_CALL, TURN_MESSAGE } from './loop-messages.ts';
+import type { ParentLink } from '../stored/records.ts';
+import { idOfMessage, sendMessage } from '../requests/requests.ts';
+import type { FlowFunction, StepAttempt } from '../api/types.ts';
+import { NEXT_MESSAGE, NO_CALL, TURN_MESSAGE } from '../stored/loop-messages.ts';
 
 interface RestartedRun {
   readonly journal: Journal;

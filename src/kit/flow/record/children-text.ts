@@ -1,5 +1,5 @@
 /** Words for the children of a call, for the command line and the console. */
-import type { ChildrenDescription } from './run-description.ts';
+import type { ChildrenDescription } from '../stored/run-description.ts';
 
 /** For example `100 children: 97 succeeded, 3 failed`. */
 export function childrenText({ count, succeeded, failed = 0 }: ChildrenDescription): string {

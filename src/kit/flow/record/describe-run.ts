@@ -1,9 +1,9 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
 import { withInnermostCause } from '../../calls/error-text.ts';
-import { isUnresolved, type JournalEntry } from '../journal-entry.ts';
-import type { FinishedRun, RecordedStep, RunName, RunRecord } from '../records.ts';
+import { isUnresolved, type JournalEntry } from '../stored/journal-entry.ts';
+import type { FinishedRun, RecordedStep, RunName, RunRecord } from '../stored/records.ts';
 import { haltOf } from '../stop/stored-stop.ts';
-import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
+import type { ChildrenDescription, RunDescription, RunState, StepDescription } from '../stored/run-description.ts';
 import { undoneStepsOf } from './undo-progress.ts';
 
 /** `name`: as the journal has it, with `encodeURIComponent`. */

@@ -1,5 +1,5 @@
 /** Decides which fields of an error stand beside its message. Also runs in a browser. */
-import type { RunError } from './run-description.ts';
+import type { RunError } from '../stored/run-description.ts';
 
 /** Longest JSON text of fields that are all shown. The error of an SDK has thousands. */
 const MAX_SHOWN = 120;

@@ -8,10 +8,10 @@
 import { reasonOf } from '../../../base/environment.ts';
 import type { Sql } from '../../database/types.ts';
 import type { KitContext } from '../../types.ts';
-import { reportDoubt } from '../doubts.ts';
-import { isSameRun } from '../loops/loop-messages.ts';
-import { inputVersionOf, restartsOf, type FinishedRun, type ParentLink, type RunName } from '../records.ts';
-import { idInUse, inputMismatch } from '../same-input.ts';
+import { reportDoubt } from './doubts.ts';
+import { isSameRun } from '../stored/loop-messages.ts';
+import { inputVersionOf, restartsOf, type FinishedRun, type ParentLink, type RunName } from '../stored/records.ts';
+import { idInUse, inputMismatch } from '../requests/same-input.ts';
 import { finishedRunOf, type StoredRun } from './recorded-end.ts';
 import { selectRevisions, selectRows, type EndedRow } from './runs-table.ts';
 

@@ -2,8 +2,8 @@
  * Makes the record of a run that ends. Invariant: the record has at most `MAX_RECORD_BYTES` beside
  * the result or error, which is never shortened.
  */
-import { passedStep } from '../journal-entry.ts';
-import { bytesOf, inputVersionOf } from '../records.ts';
+import { passedStep } from '../stored/journal-entry.ts';
+import { bytesOf, inputVersionOf } from '../stored/records.ts';
 import type {
   FinishedRun,
   RecordedStep,
@@ -11,11 +11,11 @@ import type {
   RunRecord,
   StoredMessage,
   StoredValue,
-} from '../records.ts';
-import type { JournalEntry } from '../journal-entry.ts';
-import type { StoredError } from '../stored-error.ts';
+} from '../stored/records.ts';
+import type { JournalEntry } from '../stored/journal-entry.ts';
+import type { StoredError } from '../stored/stored-error.ts';
 import { describeChildren, inOrder, OTHER_STEPS, type NamedEntry } from './describe-run.ts';
-import type { RunRepair, UnreadMessages } from './run-description.ts';
+import type { RunRepair, UnreadMessages } from '../stored/run-description.ts';
 
 export interface EndedRun {
   readonly record: RunRecord;

@@ -7,7 +7,7 @@ import type { Database } from '../../database/types.ts';
 import { DONE_RETENTION_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext } from '../../types.ts';
 import { dropEnded, selectCopies } from '../copies/copies-table.ts';
-import { isCopyOfRound } from '../copies/version-stamp.ts';
+import { isCopyOfRound } from '../stored/version-stamp.ts';
 import { deleteRuns, refusalOf, selectOldRows, type EndedRow } from './runs-table.ts';
 
 export async function deleteOldRuns(

@@ -1,11 +1,11 @@
 /** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
 import { checkPart, ServiceKeys } from '../../keys.ts';
-import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN, type ChildSlot } from '../children/child-keys.ts';
-import { parseEntry, type JournalEntry } from '../journal-entry.ts';
-import type { FinishedRun, RunName, RunRecord, WholeInput } from '../records.ts';
-import { actionOf, requestsKey } from '../repair/repair-request.ts';
+import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN, type ChildSlot } from '../stored/child-keys.ts';
+import { parseEntry, type JournalEntry } from '../stored/journal-entry.ts';
+import type { FinishedRun, RunName, RunRecord, WholeInput } from '../stored/records.ts';
+import { actionOf, requestsKey } from '../stored/repair-request.ts';
 import { describeFinishedRun, describeOpenRun, type NamedEntry, type OpenRun } from './describe-run.ts';
-import type { RunDescription } from './run-description.ts';
+import type { RunDescription } from '../stored/run-description.ts';
 
 interface StoredEntry {
   readonly key: string;

@@ -3,12 +3,12 @@
  * snapshot, and repeats their starts. So does the loss of an owner between the row of a run and its
  * last commit. Such a run ends as kit_runs has recorded it, and its function is not called.
  */
-import { restartsOf } from '../records.ts';
-import type { JournalEntry } from '../journal-entry.ts';
-import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
-import { RESULT_MS } from '../result-lease.ts';
-import { originOf } from '../run-id.ts';
-import type { StepDescription } from './run-description.ts';
+import { restartsOf } from '../stored/records.ts';
+import type { JournalEntry } from '../stored/journal-entry.ts';
+import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord } from '../stored/records.ts';
+import { RESULT_MS } from './result-lease.ts';
+import { originOf } from '../stored/run-id.ts';
+import type { StepDescription } from '../stored/run-description.ts';
 import type { EndedRow } from './runs-table.ts';
 
 export interface StoredRun {

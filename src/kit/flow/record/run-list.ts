@@ -1,13 +1,13 @@
 /** Lists and counts the runs of a service, for the command line and the console. */
 import { messageOf } from '../../../errors.ts';
-import type { FinishedRun, RunName } from '../records.ts';
+import type { FinishedRun, RunName } from '../stored/records.ts';
 import type { RunStop } from '../stop/run-stop.ts';
 import { haltOf } from '../stop/stored-stop.ts';
 import { withInnermostCause } from '../../calls/error-text.ts';
 import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-run.ts';
 import type { NamedEntry, OpenRun } from './describe-run.ts';
 import { openRunOf } from './read-run.ts';
-import type { RunState } from './run-description.ts';
+import type { RunState } from '../stored/run-description.ts';
 import { RunScan, type ScannedRun, type SpanReader } from './run-scan.ts';
 
 export interface RunInfo extends RunName {

@@ -2,8 +2,8 @@
  * RunScan reads many runs of a service, with one page of keys in memory. Also runs in a browser.
  */
 import { ServiceKeys } from '../../keys.ts';
-import type { RunName } from '../records.ts';
-import { NEVER } from '../repair/repair-request.ts';
+import type { RunName } from '../stored/records.ts';
+import { NEVER } from '../stored/repair-request.ts';
 
 interface Span {
   readonly start: string;

@@ -4,10 +4,10 @@ import { createHash } from 'node:crypto';
 import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
 import { doneKey, storedAmong } from '../../tx/done.ts';
-import type { CallingRun, FinishedRun, ParentLink, RunName, RunWrite } from '../records.ts';
+import type { CallingRun, FinishedRun, ParentLink, RunName, RunWrite } from '../stored/records.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import { executeForRows, type RowStatement } from './row-statements.ts';
-import type { RunDescription, RunState, StepDescription } from './run-description.ts';
+import type { RunDescription, RunState, StepDescription } from '../stored/run-description.ts';
 import { undoneStepsOf } from './undo-progress.ts';
 
 export interface RunRow extends RunName {

@@ -1,5 +1,5 @@
 /** Tells what an operator has settled, and what a failed run waits for. Also runs in a browser. */
-import type { RunDescription, RunRepair, StepDescription } from './run-description.ts';
+import type { RunDescription, RunRepair, StepDescription } from '../stored/run-description.ts';
 
 /** The repairs by which an operator has declared a step or its undo as done. */
 export interface Settlements {

@@ -6,7 +6,7 @@ import type { Shard } from '../../../client/index.ts';
 import type { AttemptCalls } from '../../calls/attempt-calls.ts';
 import { mergeWrites, type StepScope, type StepWrite } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
-import type { RunWrite } from '../records.ts';
+import type { RunWrite } from '../stored/records.ts';
 import type { AttemptOptions, OpenBackOff, StepOutcome } from '../run/attempts/attempt-types.ts';
 import type { OwnedRun } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';

@@ -9,8 +9,8 @@ import { currentContext } from '../../calls/call-context.ts';
 import { currentStep } from '../../calls/attempt-calls.ts';
 import { keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName, RunRecord } from '../records.ts';
-import { newRunId, originOf } from '../run-id.ts';
+import type { RunName, RunRecord } from '../stored/records.ts';
+import { newRunId, originOf } from '../stored/run-id.ts';
 import { repairRun } from './repair-calls.ts';
 
 export interface AwaitedChild {

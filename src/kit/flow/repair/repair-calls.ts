@@ -12,11 +12,11 @@ import type { DeleteOperation, Guard, PutOperation } from '../../../client/txn.t
 import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput, type RunReader, type ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
-import type { FinishedRun, RunRecord } from '../records.ts';
+import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../stored/records.ts';
+import type { FinishedRun, RunRecord } from '../stored/records.ts';
 import { blockedStep, isKeylessStop } from '../stop/run-stop.ts';
-import { refusalKey, requestsKey, WITHOUT_EFFECT } from './repair-request.ts';
-import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
+import { refusalKey, requestsKey, WITHOUT_EFFECT } from '../stored/repair-request.ts';
+import type { Repair, RepairRefusal, RepairRequest } from '../stored/repair-request.ts';
 import { concernsUndo, conflict, refusalOf, restartRefusal } from './repair-rules.ts';
 
 interface StoredEntry {

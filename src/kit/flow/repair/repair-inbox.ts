@@ -3,10 +3,10 @@ import { isTransient } from '../../../base/retry.ts';
 import { del, put, type Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
-import type { RunName } from '../records.ts';
-import type { ResultLease } from '../result-lease.ts';
+import type { RunName } from '../stored/records.ts';
+import type { ResultLease } from '../record/result-lease.ts';
 import { refusalError } from './repair-calls.ts';
-import { actionOf, refusalKey, type RepairRefusal, type RepairRequest } from './repair-request.ts';
+import { actionOf, refusalKey, type RepairRefusal, type RepairRequest } from '../stored/repair-request.ts';
 
 export interface ReceivedRequest extends RepairRequest {
   readonly key: string;

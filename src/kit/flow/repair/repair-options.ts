@@ -2,9 +2,9 @@
 import { checkOptions, type OptionNames } from '../../options.ts';
 import type { KitContext } from '../../types.ts';
 import { clientsOf, repairAcceptedRun } from '../loops/queued-runs.ts';
-import type { RunName } from '../records.ts';
+import type { RunName } from '../stored/records.ts';
 import type { RepairResult } from './repair-calls.ts';
-import type { Repair, RepairAction } from './repair-request.ts';
+import type { Repair, RepairAction } from '../stored/repair-request.ts';
 
 /** Options that all repairs of a run share. */
 export interface RepairOptions {

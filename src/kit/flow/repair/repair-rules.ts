@@ -1,7 +1,7 @@
 /** Tells which repairs the state of a run allows. The owner of the run has the last word. */
-import type { RunDescription, StepDescription } from '../record/run-description.ts';
+import type { RunDescription, StepDescription } from '../stored/run-description.ts';
 import { blockedStep } from '../stop/run-stop.ts';
-import type { Repair, RepairAction, RepairRefusal } from './repair-request.ts';
+import type { Repair, RepairAction, RepairRefusal } from '../stored/repair-request.ts';
 
 /** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
 export function refusalOf(run: RunDescription, action: RepairAction, step?: string): RepairRefusal | null {
@@ -77,7 +77,7 @@ export function unsettledSteps({ steps, error, stop }: RunDescription): readonly
 function stepRefusal({ steps, error }: RunDescription, name: string): RepairRefusal | null {
   const step = steps.find((each) => each.name === name);
   if (step === undefined) {
-    // An owner of 0.3.0 may run a step that the journal lacks, but not in a failed run.
+    // A journal of 0.3.0 may lack a step that has begun, unless the run has failed.
     if (error === null) return null;
     const names = steps.filter(isStep).map((each) => each.name);
     return { code: 'ERR_NOT_FOUND', message: `it has no step ${name}. It has: ${names.join(', ')}` };

@@ -1,5 +1,5 @@
 /** RequestReader reads the requests of operators for one run, also while the run is loading. */
-import type { Journal } from '../run/journal/journal.ts';
+import type { Journal } from '../stored/journal.ts';
 import type { KitContext } from '../../types.ts';
 import type { ReceivedRequest, RepairInbox } from './repair-inbox.ts';
 

@@ -3,9 +3,9 @@ import type { Client } from '../../../client/index.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { ServiceKeys } from '../../keys.ts';
 import { finalState, lastingStepsOf } from '../record/describe-run.ts';
-import type { RunState } from '../record/run-description.ts';
+import type { RunState } from '../stored/run-description.ts';
 import { listRuns } from '../record/run-list.ts';
-import type { FinishedRun, RunName, RunRecord } from '../records.ts';
+import type { FinishedRun, RunName, RunRecord } from '../stored/records.ts';
 import { isKeylessStop } from '../stop/run-stop.ts';
 
 export interface RunFilter {

@@ -11,7 +11,7 @@
  * a journal.
  */
 import { RequestReader } from '../repair/request-reader.ts';
-import type { QueuedRun } from '../run-queue.ts';
+import type { QueuedRun } from './run-queue.ts';
 import { LiveRun } from './live-run.ts';
 import { loadRun } from './journal/load-run.ts';
 import type { ActiveRun } from './run-gauges.ts';

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Cells } from '../../../../src/client/cells/cells.ts';
 import { put } from '../../../../src/client/index.ts';
 import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
-import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
+import { exportRuns } from '../../../../src/kit/flow/record/inspection.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import { KvorumError, NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Run } from '../../../../src/kit/index.ts';

@@ -1,5 +1,5 @@
 /** Plans a world: the events of its hours, and its cases. A case is a flow, an edit and one run. */
-import { runIdOf } from '../../../../src/kit/flow/flow-schedule.ts';
+import { runIdOf } from '../../../../src/kit/flow/schedules/flow-schedule.ts';
 import { Random } from '../../../../src/testing/index.ts';
 import { HOUR_MS } from './books.ts';
 import { randomEdit, unchanged } from './edits.ts';

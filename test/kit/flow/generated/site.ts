@@ -4,7 +4,7 @@ import { initCells } from '../../../../src/client/cells/init-cells.ts';
 import { del, put } from '../../../../src/client/index.ts';
 import type { Client, Entry } from '../../../../src/client/index.ts';
 import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
-import { readAll } from '../../../../src/kit/flow/run/journal/journal.ts';
+import { readAll } from '../../../../src/kit/flow/stored/journal.ts';
 import type { Database, ServiceOptions } from '../../../../src/kit/index.ts';
 import { moveSet } from '../../../../src/kit/move/set-move.ts';
 import { SimCluster } from '../../../../src/testing/index.ts';

@@ -4,9 +4,9 @@ import { describeFinishedRun, describeOpenRun } from '../../../../src/kit/flow/r
 import type { NamedEntry } from '../../../../src/kit/flow/record/describe-run.ts';
 import { finishedRecord, MAX_RECORD_BYTES } from '../../../../src/kit/flow/record/finished-record.ts';
 import type { EndedRun } from '../../../../src/kit/flow/record/finished-record.ts';
-import type { RunDescription } from '../../../../src/kit/flow/record/run-description.ts';
-import type { StepEntry } from '../../../../src/kit/flow/journal-entry.ts';
-import type { FinishedRun } from '../../../../src/kit/flow/records.ts';
+import type { RunDescription } from '../../../../src/kit/flow/stored/run-description.ts';
+import type { StepEntry } from '../../../../src/kit/flow/stored/journal-entry.ts';
+import type { FinishedRun } from '../../../../src/kit/flow/stored/records.ts';
 import * as fc from '../../../support/property.ts';
 
 const NAME = { flow: 'checkout', id: '42' };

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { readWholeInput } from '../../../../src/kit/flow/record/read-run.ts';
-import type { FinishedRun } from '../../../../src/kit/flow/records.ts';
+import type { FinishedRun } from '../../../../src/kit/flow/stored/records.ts';
 import { NonRetryableError, runInContext } from '../../../../src/kit/index.ts';
 import type { RunDescription } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { showRun } from '../../../../cmd/output/run-output.ts';
 import { describeFinishedRun } from '../../../../src/kit/flow/record/describe-run.ts';
-import type { RunDescription, RunRepair } from '../../../../src/kit/flow/record/run-description.ts';
+import type { RunDescription, RunRepair } from '../../../../src/kit/flow/stored/run-description.ts';
 
 /** The undo of `charge` begins at 1100 and ends at 1201, and then `reserve` is undone. */
 function runWith(...repairs: readonly Partial<RunRepair>[]): RunDescription {

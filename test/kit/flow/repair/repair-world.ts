@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest';
 import type { Client } from '../../../../src/client/index.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
-import type { Repair } from '../../../../src/kit/flow/repair/repair-request.ts';
+import type { Repair } from '../../../../src/kit/flow/stored/repair-request.ts';
 import type { RepairResult, Run, RunDescription, StepChanges } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcessOptions } from '../../../../src/testing/index.ts';

@@ -49,7 +49,7 @@ const ofServices = inArea('kit', [
   },
   {
     name: 'retired-schedule-catches-up',
-    file: 'src/kit/flow/retired-schedules.ts',
+    file: 'src/kit/flow/schedules/retired-schedules.ts',
     about: 'A schedule does not catch up on the time in which it was not declared.',
     find: '() => [del(key)]',
     replace: '() => [del(`${key}/`)]',
@@ -70,7 +70,7 @@ const ofServices = inArea('kit', [
   },
   {
     name: 'clock-change-repeats-listed-hours',
-    file: 'src/kit/flow/schedule.ts',
+    file: 'src/kit/flow/schedules/schedule.ts',
     about: 'Each time of day in a list occurs once when summer time begins or ends.',
     find: "fixedTimeRule: 'no-wildcard'",
     replace: "fixedTimeRule: 'single-value'",

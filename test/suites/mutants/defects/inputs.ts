@@ -4,7 +4,7 @@ import { inArea } from '../types.ts';
 export const inputs = inArea('kit', [
   {
     name: 'start-accepts-another-input',
-    file: 'src/kit/flow/requests.ts',
+    file: 'src/kit/flow/requests/requests.ts',
     about: 'The same id with another input is refused.',
     find: 'checkSameInput(start, run.record);',
     replace: 'checkSameInput(start, null);',
@@ -18,14 +18,14 @@ export const inputs = inArea('kit', [
   },
   {
     name: 'transact-accepts-another-input',
-    file: 'src/kit/flow/service-transaction.ts',
+    file: 'src/kit/flow/requests/service-transaction.ts',
     about: 'A transaction that starts an id with another input writes nothing.',
     find: 'checkSameInput({ ...start, input }, JSON.parse(found) as StoredStart);',
     replace: 'checkSameInput({ ...start, input }, null as StoredStart | null);',
   },
   {
     name: 'inputs-of-two-versions-are-compared',
-    file: 'src/kit/flow/same-input.ts',
+    file: 'src/kit/flow/requests/same-input.ts',
     about: 'Only inputs of the same version are compared.',
     find: 'versions[0] !== versions[1] && !versions.includes(0)',
     replace: 'false',

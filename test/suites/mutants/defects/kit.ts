@@ -5,13 +5,13 @@ import type { Edit } from '../types.ts';
 export const kit = inArea('kit', [
   {
     name: 'journal-without-shard-token',
-    file: 'src/kit/flow/write-batcher.ts',
+    file: 'src/kit/flow/shard/write-batcher.ts',
     about: 'The cluster refuses journal writes of an owner whose shard has a newer token.',
     find: 'const guards = [...shards].map((shard) => ownedShard(shard));',
     replace: 'const guards = [...shards].map((shard) => ownedShard(shard)).slice(shards.size);',
     also: [
       {
-        file: 'src/kit/flow/owned-writes.ts',
+        file: 'src/kit/flow/shard/owned-writes.ts',
         find: '= [ownedShard(shard)]',
         replace: '= [ownedShard(shard)].slice(1)',
       },
@@ -159,7 +159,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'early-message-expires-in-outage',
-    file: 'src/kit/flow/run/waits/early-messages.ts',
+    file: 'src/kit/flow/requests/early-messages.ts',
     about: 'A message waits for its run again after an outage: the start may still come.',
     find: 'environment.wallNow() - Number(due) > LATE_MS',
     replace: 'due === timer',
@@ -180,7 +180,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'last-commit-deletes-restarted-run',
-    file: 'src/kit/flow/shard-runs.ts',
+    file: 'src/kit/flow/shard/shard-runs.ts',
     about: 'A repeated or late last commit of a run spares the run that a restart has stored.',
     find: 'this.#write(make, () => true, once)',
     replace: 'this.#write(make, () => true)',
@@ -208,7 +208,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'queued-run-has-no-marker',
-    file: 'src/kit/flow/one-at-a-time.ts',
+    file: 'src/kit/flow/loops/one-at-a-time.ts',
     about: 'A run that a transaction has added to oneAtATime can be looked up.',
     find: '    via.send(flow, id, QUEUED_MESSAGE, marker);',
     replace: '    void marker;',
@@ -243,21 +243,21 @@ export const kit = inArea('kit', [
   },
   {
     name: 'marker-expires-in-queue',
-    file: 'src/kit/flow/run/waits/early-messages.ts',
+    file: 'src/kit/flow/requests/early-messages.ts',
     about: 'The marker of a run stays as long as the run is queued.',
     find: 'if (loop === undefined) return false;',
     replace: "if (loop === undefined || id !== '') return false;",
   },
   {
     name: 'marker-outlives-loop',
-    file: 'src/kit/flow/loops/queue-markers.ts',
+    file: 'src/kit/flow/stored/queue-markers.ts',
     about: 'The marker of a run whose loop has ended is ignored, and expires.',
     find: 'if (first === undefined) return false;',
     replace: 'if (first === undefined) return true;',
   },
   {
     name: 'repeated-id-looks-queued',
-    file: 'src/kit/flow/loops/queue-markers.ts',
+    file: 'src/kit/flow/stored/queue-markers.ts',
     about: 'An id that the loop will ignore is not shown as waiting.',
     find: 'if (Array.isArray(recent) && recent.includes(id)) return false;',
     replace: 'void recent;',

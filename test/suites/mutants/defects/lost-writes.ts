@@ -6,7 +6,7 @@ const HOLD = 'src/kit/flow/run/journal/lost-writes.ts';
 const END = 'src/kit/flow/run/end/run-end.ts';
 const REPAIRS = 'src/kit/flow/repair/run-repairs.ts';
 const SCOPE = 'src/kit/calls/step-scope.ts';
-const TRANSACT = 'src/kit/flow/service-transaction.ts';
+const TRANSACT = 'src/kit/flow/requests/service-transaction.ts';
 
 export const lostWrites = inArea('kit', [
   {
@@ -102,7 +102,7 @@ export const lostWrites = inArea('kit', [
   },
   {
     name: 'lost-write-is-copied-before-its-commit',
-    file: 'src/kit/flow/run/journal/journal.ts',
+    file: 'src/kit/flow/stored/journal.ts',
     about: 'The copy of a write follows its commit, so that a crash holds no run.',
     find: 'if (parts.some((part) => this.#writes?.has(part.slice(2)))) return false;',
     replace: '',

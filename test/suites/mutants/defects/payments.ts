@@ -284,7 +284,7 @@ export const payments = inArea('kit', [
   },
   {
     name: 'last-release-passes-a-stop',
-    file: 'src/kit/flow/run/journal/stop-barrier.ts',
+    file: 'src/kit/flow/stored/stop-barrier.ts',
     about: 'An instance of 0.10.0 leaves a run alone that waits for an operator.',
     find: '  if (stop !== undefined && traitsOf(stop).needsBarrier) return true;\n',
     replace: '',

@@ -1,8 +1,8 @@
 /** Options and outcomes of the attempts of a step or undo. */
 import type { StepWrite } from '../../../calls/step-scope.ts';
-import type { StepEntry } from '../../journal-entry.ts';
-import type { StoredValue } from '../../records.ts';
-import type { StoredError } from '../../stored-error.ts';
+import type { StepEntry } from '../../stored/journal-entry.ts';
+import type { StoredValue } from '../../stored/records.ts';
+import type { StoredError } from '../../stored/stored-error.ts';
 import type { StepGuard } from '../steps/step-guard.ts';
 import type { KeyFields } from '../steps/step-key.ts';
 

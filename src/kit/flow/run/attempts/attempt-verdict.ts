@@ -10,7 +10,7 @@
 import { statusOf, type AttemptCalls } from '../../../calls/attempt-calls.ts';
 import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
 import { isTransientResponse } from '../../../http/http-exchange.ts';
-import { CancelledError } from '../../repair/cancelled-error.ts';
+import { CancelledError } from '../../api/cancelled-error.ts';
 
 /**
  * - `waited`: the attempt has only waited for a permit.

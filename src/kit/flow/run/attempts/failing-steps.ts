@@ -6,7 +6,7 @@
 import { Counter, Gauge } from 'prom-client';
 
 import type { KitContext } from '../../../types.ts';
-import { FailureReports } from '../../record/failure-reports.ts';
+import { FailureReports } from './failure-reports.ts';
 import type { FailedAttempt } from './attempt-types.ts';
 
 /** Time after which a step is shown as failing. Most failures are over before. */

@@ -4,7 +4,7 @@
  * the journal has no outcome, it uses the kept one: a repetition would block the event loop again.
  */
 import type { KitEnvironment } from '../../../types.ts';
-import type { Evidence } from '../../journal-entry.ts';
+import type { Evidence } from '../../stored/journal-entry.ts';
 import type { StepOutcome } from './attempt-types.ts';
 
 export interface KeptAttempt {

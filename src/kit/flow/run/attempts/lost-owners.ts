@@ -11,7 +11,7 @@ import { exists } from '../../../../client/index.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
 import { lossesText, MAX_LOSSES } from '../../record/describe-run.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { RunOwner } from '../run-types.ts';
 
 /** Mean of the first pause. Each further one is four times as long, up to the limit. */

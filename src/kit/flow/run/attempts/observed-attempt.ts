@@ -1,6 +1,6 @@
 /** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
 import type { AttemptCalls } from '../../../calls/attempt-calls.ts';
-import type { StepAttempt, StepContext } from '../../types.ts';
+import type { StepAttempt, StepContext } from '../../api/types.ts';
 import { uuidOfKey } from '../../../calls/short-keys.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 

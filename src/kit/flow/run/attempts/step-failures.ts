@@ -5,9 +5,9 @@
  * only if somebody needs it: an operator who wants to see why the run waits, or the next owner, who
  * continues the time of `retryFor`, a back-off, or the count of a guard.
  */
-import type { StoredBackOff } from '../../journal-entry.ts';
+import type { StoredBackOff } from '../../stored/journal-entry.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
-import { storedError, storedMessage } from '../../stored-error.ts';
+import { storedError, storedMessage } from '../../stored/stored-error.ts';
 import type { FailedRun, OwnedRun, RunOwner } from '../run-types.ts';
 import type { AttemptOptions, FailedAttempt } from './attempt-types.ts';
 import type { ObservedStep } from './failing-steps.ts';

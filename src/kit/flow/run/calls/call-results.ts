@@ -2,8 +2,8 @@
 import { KvorumError } from '../../../../errors.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { withPlaceholders } from '../../../placeholders.ts';
-import { resultName, type StoredValue } from '../../records.ts';
-import { restoredError, type StoredError } from '../../stored-error.ts';
+import { resultName, type StoredValue } from '../../stored/records.ts';
+import { restoredError, type StoredError } from '../../stored/stored-error.ts';
 
 /** Returns the result of a step or wait as the function gets it, or throws its error. */
 export function valueOf(

@@ -1,12 +1,12 @@
 /** ChildCalls answers `run.child` and `run.children`, as run-steps.ts does for steps. */
 import { messageOf } from '../../../../errors.ts';
 import { otherChildren, settledOf, type ChildCall } from '../../children/child-call.ts';
-import { bytesOfList } from '../../children/child-keys.ts';
+import { bytesOfList } from '../../stored/child-keys.ts';
 import { undoChildren } from '../../children/child-undo.ts';
 import type { RunChildren } from '../../children/run-children.ts';
-import type { ChildEntry, JournalEntry } from '../../journal-entry.ts';
-import type { ChildOutcome } from '../../records.ts';
-import { childCallId } from '../../run-id.ts';
+import type { ChildEntry, JournalEntry } from '../../stored/journal-entry.ts';
+import type { ChildOutcome } from '../../stored/records.ts';
+import { childCallId } from '../../stored/run-id.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { RunSteps } from '../steps/run-steps.ts';
 import { stepKey, type KeyFields } from '../steps/step-key.ts';

@@ -5,7 +5,7 @@
  * also have lost a race, and must then get no early result. Only a complete replay shows which is
  * true, and whether the code still has the call: see `waitsForReplay` and `isAwaited`.
  */
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { IdentifiedCall, Replay } from '../replay/replay.ts';
 
 export class OpenAddedCalls {

@@ -11,12 +11,12 @@
  * so need not repeat its inner calls.
  */
 import { currentContext } from '../../../calls/call-context.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
-import { MAX_STEPS } from '../../records.ts';
-import { CancelledError } from '../../repair/cancelled-error.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
+import { MAX_STEPS } from '../../stored/records.ts';
+import { CancelledError } from '../../api/cancelled-error.ts';
 import type { RunRepairs } from '../../repair/run-repairs.ts';
 import type { RunStop } from '../../stop/run-stop.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { LostWrites } from '../journal/lost-writes.ts';
 import type { IdentifiedCall, Permission, Replay } from '../replay/replay.ts';
 import type { ResultOrder } from '../replay/result-order.ts';

@@ -5,8 +5,8 @@
  * Only the time before the first result is stored, once. The start time of the record cannot serve:
  * it may come from the clock of a producer, and the run may have been queued for hours.
  */
-import type { JournalEntry } from '../../journal-entry.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { ResultOrder } from '../replay/result-order.ts';
 
 export class RunClock {

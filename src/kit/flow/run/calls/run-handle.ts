@@ -27,7 +27,7 @@ import { Misuse } from './misuse.ts';
 import { CallPromise } from './call-promise.ts';
 import { limitOf } from '../waits/wait-limit.ts';
 import { checkChildren, type ChildCall } from '../../children/child-call.ts';
-import { asJson } from '../../records.ts';
+import { asJson } from '../../stored/records.ts';
 import { isStandard } from '../../../schema/event-schema.ts';
 import type {
   AsJson,
@@ -42,7 +42,7 @@ import type {
   TxStepOptions,
   UndoAttempt,
   WaitOptions,
-} from '../../types.ts';
+} from '../../api/types.ts';
 
 type WaitForOptions = WaitOptions<Duration | Deadline> & { readonly schema?: StandardSchema | undefined };
 

@@ -6,10 +6,10 @@
  * A run without undos ends as usual, except if a step has used up its attempts: the only repair of
  * a failed run is a restart, which would pay again.
  */
-import { passedStep } from '../../journal-entry.ts';
+import { passedStep } from '../../stored/journal-entry.ts';
 import { shortProblem, type RunStop } from '../../stop/run-stop.ts';
-import { storedMessage } from '../../stored-error.ts';
-import type { Journal } from '../journal/journal.ts';
+import { storedMessage } from '../../stored/stored-error.ts';
+import type { Journal } from '../../stored/journal.ts';
 import { hasLaterSteps } from '../steps/uncaught-errors.ts';
 
 /** The code calls an irreversible step. Other code or an older release may have finished it. */

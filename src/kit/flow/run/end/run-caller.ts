@@ -4,7 +4,7 @@
  */
 import { exists, put, text } from '../../../../client/index.ts';
 import type { KitContext } from '../../../types.ts';
-import type { RunRecord } from '../../records.ts';
+import type { RunRecord } from '../../stored/records.ts';
 
 interface RunId {
   readonly flow: string;

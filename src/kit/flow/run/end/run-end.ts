@@ -4,21 +4,21 @@ import { KvorumError } from '../../../../errors.ts';
 import { traceOf } from '../../../calls/call-context.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent, type EndingChild } from '../../children/child-end.ts';
-import { END_PART } from '../../children/child-keys.ts';
+import { END_PART } from '../../stored/child-keys.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
 import { hasAskedForTurn } from '../../loops/restarted-run.ts';
 import { cancelMarker } from '../../loops/loop-children.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
-import { inputVersionOf, RUN_FORMAT, storedValue } from '../../records.ts';
-import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../records.ts';
-import { nextRunId, originOf, runIdAfter } from '../../run-id.ts';
-import { restoredError, storedError } from '../../stored-error.ts';
+import { inputVersionOf, RUN_FORMAT, storedValue } from '../../stored/records.ts';
+import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../stored/records.ts';
+import { nextRunId, originOf, runIdAfter } from '../../stored/run-id.ts';
+import { restoredError, storedError } from '../../stored/stored-error.ts';
 import type { JournalWriter } from '../journal/journal-writer.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { Replay } from '../replay/replay.ts';
 import { hasCaller } from './run-caller.ts';
 import type { RunOwner } from '../run-types.ts';
-import { messageIdOf } from '../waits/early-messages.ts';
+import { messageIdOf } from '../../requests/early-messages.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
 import {
   deletionOfRun,

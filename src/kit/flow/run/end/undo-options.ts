@@ -1,7 +1,7 @@
 /** Options for the attempts of a failed run: its undos, and the repetitions that precede them. */
-import type { EffectEntry } from '../../journal-entry.ts';
+import type { EffectEntry } from '../../stored/journal-entry.ts';
 import { shortProblem } from '../../stop/run-stop.ts';
-import { storedMessage } from '../../stored-error.ts';
+import { storedMessage } from '../../stored/stored-error.ts';
 import type { AttemptOptions } from '../attempts/attempt-types.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';
 import type { StepGuard } from '../steps/step-guard.ts';

@@ -9,10 +9,10 @@
  * - `done`: the undo has succeeded, or an operator has settled it.
  */
 import { KvorumError } from '../../../../errors.ts';
-import type { EffectEntry, JournalEntry } from '../../journal-entry.ts';
-import type { StepAttempt, UndoAttempt } from '../../types.ts';
+import type { EffectEntry, JournalEntry } from '../../stored/journal-entry.ts';
+import type { StepAttempt, UndoAttempt } from '../../api/types.ts';
 import { valueOf } from '../calls/call-results.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';
 import { storedEvidence, type RepeatRules } from '../steps/step-rules.ts';
 import { STUCK_AFTER, undoOptions } from './undo-options.ts';

@@ -11,9 +11,9 @@ import { isTransient } from '../../../../base/retry.ts';
 import { del, delRange, type Operation } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { endOf } from '../../../keys.ts';
-import { isLoopMessage } from '../../loops/loop-messages.ts';
-import type { StoredMessage } from '../../records.ts';
-import type { Journal, Message } from '../journal/journal.ts';
+import { isLoopMessage } from '../../stored/loop-messages.ts';
+import type { StoredMessage } from '../../stored/records.ts';
+import type { Journal, Message } from '../../stored/journal.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { MessageReader } from '../waits/message-reader.ts';
 

@@ -6,10 +6,10 @@
  * unknown: the step is repeated with its key as far as step-rules.ts permits, or an operator
  * decides. After a cancel, a step without an undo is not repeated, since nothing could reverse it.
  */
-import { isUnresolved, type JournalEntry, type StepEntry } from '../../journal-entry.ts';
-import type { StoredValue } from '../../records.ts';
+import { isUnresolved, type JournalEntry, type StepEntry } from '../../stored/journal-entry.ts';
+import type { StoredValue } from '../../stored/records.ts';
 import { forever } from '../calls/call-results.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { DeclaredStep, FailedRun } from '../run-types.ts';
 import { startOfStep } from '../steps/step-guard.ts';
 import { DEFAULT_ATTEMPTS, KEY_MS, storedEvidence } from '../steps/step-rules.ts';

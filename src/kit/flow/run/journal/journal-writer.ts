@@ -1,8 +1,8 @@
 /** Writes the journal of a run to the cluster, one commit after the other, and copies each. */
 import { MAX_TXN_OPERATIONS } from '../../../../api/client-limits.ts';
 import type { Operation } from '../../../../client/index.ts';
-import type { RunName } from '../../records.ts';
-import type { Journal } from './journal.ts';
+import type { RunName } from '../../stored/records.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { RunOwner } from '../run-types.ts';
 
 export class JournalWriter {

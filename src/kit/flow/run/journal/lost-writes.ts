@@ -22,10 +22,10 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { StepWrite } from '../../../calls/step-scope.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
-import type { RunWrite } from '../../records.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
+import type { RunWrite } from '../../stored/records.ts';
 import type { LostWritesStop } from '../../stop/run-stop.ts';
-import { storedMessage } from '../../stored-error.ts';
+import { storedMessage } from '../../stored/stored-error.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import type { Replay } from '../replay/replay.ts';
 import type { LossFacts } from '../run-machine.ts';

@@ -4,13 +4,13 @@ import { randomId } from '../../../../base/random-id.ts';
 import { missing, modRevision, type Client } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
-import type { RunDecisions, RunRecord } from '../../records.ts';
+import type { RunDecisions, RunRecord } from '../../stored/records.ts';
 import { putJson } from '../../repair/repair-calls.ts';
-import { requestsKey } from '../../repair/repair-request.ts';
-import { DECISION_CAUSE, NOW } from '../../requests.ts';
+import { requestsKey } from '../../stored/repair-request.ts';
+import { DECISION_CAUSE, NOW } from '../../requests/requests.ts';
 import { haltOf } from '../../stop/stored-stop.ts';
-import { decisionsKey, Journal } from '../journal/journal.ts';
-import { putText } from '../waits/early-messages.ts';
+import { decisionsKey, Journal } from '../../stored/journal.ts';
+import { putText } from '../../requests/early-messages.ts';
 
 function typeOf(name: string): string {
   return /^(wait|sleep)\//u.exec(name)?.[1] ?? 'step';

@@ -2,8 +2,8 @@
  * Selects the function of a flow for a run. An input goes only to the version that it was made for.
  */
 import { isUseOfLostPart } from '../../../placeholders.ts';
-import type { FlowFunction } from '../../types.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { FlowFunction } from '../../api/types.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { DeclaredFlow } from '../run-types.ts';
 
 export interface FlowCode {

@@ -11,8 +11,8 @@
  * But an added call is a position once later results may depend on it.
  */
 import { isOpenWait } from '../../record/describe-run.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
-import type { StoredMessage } from '../../records.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
+import type { StoredMessage } from '../../stored/records.ts';
 import { isElapsed, isWaitName, kindOf } from './wait-names.ts';
 
 export type NamedEntry = readonly [name: string, entry: JournalEntry];

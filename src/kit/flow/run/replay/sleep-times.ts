@@ -1,6 +1,6 @@
 /** Compares the time for which the code sleeps with the time of a sleep in the journal. */
 import { parseDuration } from '../../../../base/duration.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
 
 export interface SleepTime {
   readonly ms: number;

@@ -10,7 +10,7 @@
  * stops after that result, and gives the sleep to the first waiting call with the same duration or
  * deadline. Without such a call, the run is held.
  */
-import type { JournalEntry } from '../../journal-entry.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
 import type { NamedEntry } from './positions.ts';
 import { isSame, SleepIndex, storedTime, type SleepTime } from './sleep-times.ts';
 import { isElapsed, isNumberedSleep, isWaitName } from './wait-names.ts';

@@ -6,7 +6,7 @@ import { isTransient } from '../../../../base/retry.ts';
 import { modRevision, put } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
-import type { RunRecord } from '../../records.ts';
+import type { RunRecord } from '../../stored/records.ts';
 import { stopFields } from '../../stop/stored-stop.ts';
 import type { ActiveRun } from '../run-gauges.ts';
 import type { RunOwner } from '../run-types.ts';

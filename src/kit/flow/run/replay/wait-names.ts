@@ -6,7 +6,7 @@
  * not have, until StoredSleeps knows which sleep of the journal it is.
  */
 import { joined } from '../../../keys.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
 
 export interface WaitIdentity {
   /** Null for a sleep. */

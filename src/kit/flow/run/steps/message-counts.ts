@@ -10,8 +10,8 @@
  * Invariant: a step without an entry has begun after all messages that this version has taken. It
  * holds across owners because the journal names each step before its first attempt.
  */
-import type { JournalEntry, StepEntry } from '../../journal-entry.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { JournalEntry, StepEntry } from '../../stored/journal-entry.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { Positions } from '../replay/positions.ts';
 
 export class MessageCounts {

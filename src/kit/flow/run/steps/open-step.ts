@@ -1,6 +1,6 @@
 /** OpenStep is a step from its permission to its entry. It keeps what the attempts have found. */
-import type { StepEntry } from '../../journal-entry.ts';
-import { storedError, withUnknownOutcome } from '../../stored-error.ts';
+import type { StepEntry } from '../../stored/journal-entry.ts';
+import { storedError, withUnknownOutcome } from '../../stored/stored-error.ts';
 import type { AttemptOptions, StepOutcome } from '../attempts/attempt-types.ts';
 import type { CallingRun } from '../calls/run-calls.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';

@@ -18,13 +18,13 @@
  */
 import { currentAttempt } from '../../../calls/attempt-calls.ts';
 import { currentContext } from '../../../calls/call-context.ts';
-import type { JournalEntry, StepEntry } from '../../journal-entry.ts';
+import type { JournalEntry, StepEntry } from '../../stored/journal-entry.ts';
 import type { StepOutcome } from '../attempts/attempt-types.ts';
 import { forever, otherType } from '../calls/call-results.ts';
 import type { CallingRun, RunCalls } from '../calls/run-calls.ts';
 import { adoptIrreversible } from '../end/point-of-no-return.ts';
 import { unresolvedFields } from '../end/undo.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';
 import type { DeclaredStep, RunOwner } from '../run-types.ts';
 import type { RunWaits } from '../waits/run-waits.ts';

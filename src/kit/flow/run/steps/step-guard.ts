@@ -3,9 +3,9 @@
  * rules of step-rules.ts forbid the next attempt, or if an attempt has made a mistake. StepGuards
  * stores and reports the stop of one of them, since parallel steps share the record of their run.
  */
-import type { Evidence } from '../../journal-entry.ts';
+import type { Evidence } from '../../stored/journal-entry.ts';
 import { blockedStep, type RunStop, type UnknownOutcomeStop } from '../../stop/run-stop.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import { evidenceAfter, isUnknown, obstacleOf, type FailureFacts, type RepeatRules } from './step-rules.ts';
 
 export interface GuardedRun {

@@ -4,9 +4,9 @@
  */
 import { MAX_KEY_LENGTH, shortKey } from '../../../calls/call-context.ts';
 import { joined } from '../../../keys.ts';
-import type { EffectEntry, StepEntry } from '../../journal-entry.ts';
-import { runIdAfter } from '../../run-id.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { EffectEntry, StepEntry } from '../../stored/journal-entry.ts';
+import { runIdAfter } from '../../stored/run-id.ts';
+import type { Journal } from '../../stored/journal.ts';
 
 const UNDO = '/undo';
 

@@ -7,7 +7,7 @@
  * key, until it succeeds or is refused. But a repetition is a second charge if the step has sent no
  * key, or if the bank has forgotten it. An operator decides in those cases.
  */
-import type { Evidence } from '../../journal-entry.ts';
+import type { Evidence } from '../../stored/journal-entry.ts';
 import type { UnknownOutcomeStop } from '../../stop/run-stop.ts';
 import type { Verdict } from '../attempts/attempt-verdict.ts';
 

@@ -7,9 +7,9 @@ import { KvorumError } from '../../../../errors.ts';
 import { DONE_RETENTION_MS } from '../../../tx/cleaner.ts';
 import { doneKey, findDone } from '../../../tx/done.ts';
 import type { Transaction } from '../../../tx/types.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
-import type { TxStepOptions } from '../../types.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
+import type { TxStepOptions } from '../../api/types.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { DeclaredStep, FailedRun, RunOwner } from '../run-types.ts';
 import { keyOfUndone } from './step-key.ts';
 

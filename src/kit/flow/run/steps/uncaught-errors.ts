@@ -5,9 +5,9 @@
  * up. Only the flow knows whether it can do without that step, so it gets the error. If it does not
  * catch that, the run is held (point-of-no-return.ts), and `retry` continues at the step.
  */
-import type { JournalEntry } from '../../journal-entry.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
 import { valueOf } from '../calls/call-results.ts';
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 
 /** Depth to which the causes of an error are searched. They may form a cycle. */
 const MAX_DEPTH = 5;

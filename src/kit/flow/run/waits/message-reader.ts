@@ -3,7 +3,7 @@
  * The watch of the timers names each new message, in the order of their commits. So the run gets
  * only these, unless the watch may have missed one. `continueAsNew` passes the backlog on.
  */
-import type { Journal } from '../journal/journal.ts';
+import type { Journal } from '../../stored/journal.ts';
 import type { LoadedRun } from '../journal/load-run.ts';
 import type { Backlog, MessagesRead, OwnedRun, RunOwner, WakeUps } from '../run-types.ts';
 

@@ -1,6 +1,6 @@
 /** WaitCalls answers the calls of `run.waitFor` and `run.sleep`, as run-steps.ts does for steps. */
 import { currentContext } from '../../../calls/call-context.ts';
-import type { JournalEntry } from '../../journal-entry.ts';
+import type { JournalEntry } from '../../stored/journal-entry.ts';
 import { forever, valueOf } from '../calls/call-results.ts';
 import { Misuse } from '../calls/misuse.ts';
 import type { CallingRun, RunCalls } from '../calls/run-calls.ts';

@@ -9,7 +9,7 @@
 import { durationMs, plainDuration, TIMESTAMP_MS } from '../../../../base/duration-option.ts';
 import type { Duration } from '../../../../client/index.ts';
 import { invalidOption } from '../../../../errors.ts';
-import type { Deadline } from '../../types.ts';
+import type { Deadline } from '../../api/types.ts';
 import type { WaitRequest } from '../run-types.ts';
 
 export interface WaitLimit {

@@ -1,5 +1,5 @@
 /** The operator of a world of payments asks the bank, and follows the advice of each stop. */
-import type { Repair } from '../../../../../src/kit/flow/repair/repair-request.ts';
+import type { Repair } from '../../../../../src/kit/flow/stored/repair-request.ts';
 import type { RunDescription, RunStop } from '../../../../../src/kit/index.ts';
 import { receiptOf } from './bank.ts';
 import type { RunBooks, Till } from './bank.ts';

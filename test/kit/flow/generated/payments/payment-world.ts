@@ -6,7 +6,7 @@ import { readRun } from '../../../../../src/kit/flow/record/read-run.ts';
 import { listRuns } from '../../../../../src/kit/flow/record/run-list.ts';
 import type { RunInfo } from '../../../../../src/kit/flow/record/run-list.ts';
 import { repairRun } from '../../../../../src/kit/flow/repair/repair-calls.ts';
-import type { Repair } from '../../../../../src/kit/flow/repair/repair-request.ts';
+import type { Repair } from '../../../../../src/kit/flow/stored/repair-request.ts';
 import * as kit from '../../../../../src/kit/index.ts';
 import { Random } from '../../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../../src/testing/index.ts';

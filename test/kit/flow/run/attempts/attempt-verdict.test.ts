@@ -1,7 +1,7 @@
 /** Enumerates the errors and facts of an attempt, and checks the properties of the verdict. */
 import { expect, test } from 'vitest';
 
-import { CancelledError } from '../../../../../src/kit/flow/repair/cancelled-error.ts';
+import { CancelledError } from '../../../../../src/kit/flow/api/cancelled-error.ts';
 import { verdictOn, type Verdict } from '../../../../../src/kit/flow/run/attempts/attempt-verdict.ts';
 import { KvorumError, NonRetryableError } from '../../../../../src/kit/index.ts';
 import { BOTH, enumerate } from '../../../../support/enumerate.ts';

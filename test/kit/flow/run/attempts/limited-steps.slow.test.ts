@@ -1,7 +1,7 @@
 /** The key of a step does not grow old while the step only waits for a rate limit. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { startRun } from '../../../../../src/kit/flow/requests.ts';
+import { startRun } from '../../../../../src/kit/flow/requests/requests.ts';
 import type { RateLimit, Service, StepContext, StepOptions } from '../../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment } from '../../../sim.ts';

@@ -6,7 +6,7 @@ import { CircuitBreaker } from '../../../../../src/kit/http/circuit-breaker.ts';
 import { HttpClient } from '../../../../../src/kit/http/http-client.ts';
 import { NonRetryableError } from '../../../../../src/kit/index.ts';
 import type { Flows } from '../../../../../src/kit/flow/flows.ts';
-import type { Run, StepContext, StepOptions } from '../../../../../src/kit/flow/types.ts';
+import type { Run, StepContext, StepOptions } from '../../../../../src/kit/flow/api/types.ts';
 import { KitMetrics } from '../../../../../src/kit/health/metrics.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment, runWithSockets } from '../../../sim.ts';

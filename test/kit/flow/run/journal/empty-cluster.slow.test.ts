@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import type { ClusterInfo } from '../../../../../src/client/index.ts';
-import { startRun } from '../../../../../src/kit/flow/requests.ts';
+import { startRun } from '../../../../../src/kit/flow/requests/requests.ts';
 import { ServiceKeys, shardOf } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment } from '../../../sim.ts';
 import { add, WalletWorld, WITHDRAW } from './wallet-world.ts';

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { repairRun } from '../../../../../src/kit/flow/repair/repair-calls.ts';
-import { sendMessage } from '../../../../../src/kit/flow/requests.ts';
+import { sendMessage } from '../../../../../src/kit/flow/requests/requests.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { continueRun } from '../../../../../src/kit/flow/run/replay/decisions.ts';
 import { simCluster } from '../../../../../src/testing/index.ts';

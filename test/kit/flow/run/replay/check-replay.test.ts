@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 
-import type { JournalEntry } from '../../../../../src/kit/flow/journal-entry.ts';
-import { Journal } from '../../../../../src/kit/flow/run/journal/journal.ts';
+import type { JournalEntry } from '../../../../../src/kit/flow/stored/journal-entry.ts';
+import { Journal } from '../../../../../src/kit/flow/stored/journal.ts';
 import { checkReplay } from '../../../../../src/testing/index.ts';
 import { testDirectory } from '../../../../support/temporary-directory.ts';
 import { startOrders } from './flow-versions.ts';

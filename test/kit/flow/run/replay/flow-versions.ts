@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { exportRuns } from '../../../../../src/kit/flow/inspection.ts';
+import { exportRuns } from '../../../../../src/kit/flow/record/inspection.ts';
 import { listRuns } from '../../../../../src/kit/flow/record/run-list.ts';
 import type { RunInfo } from '../../../../../src/kit/flow/record/run-list.ts';
 import { NonRetryableError, service } from '../../../../../src/kit/index.ts';

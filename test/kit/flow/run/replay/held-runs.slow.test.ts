@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { exportRuns } from '../../../../../src/kit/flow/inspection.ts';
-import type { RunDecisions } from '../../../../../src/kit/flow/records.ts';
+import { exportRuns } from '../../../../../src/kit/flow/record/inspection.ts';
+import type { RunDecisions } from '../../../../../src/kit/flow/stored/records.ts';
 import { continueRun } from '../../../../../src/kit/flow/run/replay/decisions.ts';
 import { service } from '../../../../../src/kit/index.ts';
 import type { ServiceOptions } from '../../../../../src/kit/index.ts';

@@ -1,7 +1,7 @@
 /** Tests which sleep of the journal a replay gives to a sleep without a name. */
 import { expect, test } from 'vitest';
 
-import type { JournalEntry } from '../../../../../src/kit/flow/journal-entry.ts';
+import type { JournalEntry } from '../../../../../src/kit/flow/stored/journal-entry.ts';
 import { Replay } from '../../../../../src/kit/flow/run/replay/replay.ts';
 import { Random } from '../../../../../src/testing/index.ts';
 

@@ -1,7 +1,7 @@
 /** Versions of a flow, bugs in its code, and names of waits and sleeps. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { countVersions } from '../../../../../src/kit/flow/inspection.ts';
+import { countVersions } from '../../../../../src/kit/flow/record/inspection.ts';
 import { service } from '../../../../../src/kit/index.ts';
 import type { FlowOptions, Run, Service } from '../../../../../src/kit/index.ts';
 import { simCluster } from '../../../../../src/testing/index.ts';

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { json } from '../../../../../src/client/index.ts';
-import type { StepEntry } from '../../../../../src/kit/flow/journal-entry.ts';
+import type { StepEntry } from '../../../../../src/kit/flow/stored/journal-entry.ts';
 import type { Run, StepAttempt, StepContext, StepOptions } from '../../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { ID, LedgerWorld, type Code } from '../../ledger-world.ts';

@@ -1,7 +1,7 @@
 /** Checks the rules for repeating a step, for all options and all histories of three failures. */
 import { describe, expect, test } from 'vitest';
 
-import type { Evidence } from '../../../../../src/kit/flow/journal-entry.ts';
+import type { Evidence } from '../../../../../src/kit/flow/stored/journal-entry.ts';
 import {
   evidenceAfter,
   isUnknown,

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import type { Flows } from '../../../../../src/kit/flow/flows.ts';
-import type { JournalEntry } from '../../../../../src/kit/flow/journal-entry.ts';
+import type { JournalEntry } from '../../../../../src/kit/flow/stored/journal-entry.ts';
 import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { kitEnvironment } from '../../../sim.ts';
 import type { FlowProcess } from '../../flow-process.ts';
