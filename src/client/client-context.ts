@@ -155,7 +155,7 @@ export class ClientContext {
     const { caller } = this;
     caller.stop();
     await within(caller.environment, caller.options.closeTimeoutMs, this.#closeHandles(closeAll));
-    this.holds.claims?.close();
+    this.holds.registry?.close();
     await caller.close();
     if (errors.length > 0) throw errors[0];
   }

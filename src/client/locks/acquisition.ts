@@ -6,13 +6,13 @@
  * finds its lock again. If two tasks of a process lock `orders/42` with the same lease, both would
  * therefore hold the lock at once.
  *
- * So only the first caller uses the lease: it takes the claim, this client's reservation of the
- * pair of lease and name (grant-claims.ts). Each further caller uses a **side lease** of its own,
+ * So only the first caller uses the lease: it takes the entry for the pair of lease and name in
+ * the client's registry (grant-registry.ts). Each further caller uses a **side lease** of its own,
  * and the cluster treats it like another process: it queues in order, shares a read lock, or takes
  * a second permit. Its lock still ends with the shared lease.
  *
  * A shared lease lives on after a caller, so a grant whose release has failed would never expire. A
- * timer, the "sweep", releases such a grant unless another caller has taken the claim over.
+ * timer, the "sweep", releases such a grant unless another caller has taken the entry over.
  */
 import { DEFAULT_TTL_MS } from '../../api/client-limits.ts';
 import { isTransient, withErrorOutcome } from '../../base/retry.ts';
@@ -23,7 +23,7 @@ import type { RunOptions } from '../calls/open-call.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';
-import { GrantClaims, type GrantClaim } from './grant-claims.ts';
+import { GrantRegistry, type GrantEntry } from './grant-registry.ts';
 import type { Drainable, Holds, LockLease } from './holds.ts';
 import { EXPIRY_DELAY_MS } from './keep-alive.ts';
 import { isLeaseHandle, releaseOrExpire } from './lease.ts';
@@ -66,10 +66,10 @@ export class Acquisition {
   readonly #leaseId: string | undefined;
   /** Holds of the client that renews the lease, which may be another client of this process. */
   readonly #home: Holds;
-  /** Claim of the passed lease. */
-  readonly #claim: GrantClaim | null = null;
-  /** Claims of an idempotency key, and of a lease that was made for this lock. */
-  readonly #others: (GrantClaim | null)[] = [];
+  /** Entry of the passed lease. */
+  readonly #entry: GrantEntry | null = null;
+  /** Entries of an idempotency key, and of a lease that was made for this lock. */
+  readonly #others: (GrantEntry | null)[] = [];
   #ttlMs: number;
   #phase: Phase = 'asking';
 
@@ -84,8 +84,8 @@ export class Acquisition {
     this.#ttlMs = this.lease?.ttlMs ?? DEFAULT_TTL_MS;
     let isFurther = false;
     if (this.#leaseId !== undefined) {
-      this.#claim = this.#take(this.#leaseId);
-      isFurther = this.#claim === null;
+      this.#entry = this.#take(this.#leaseId);
+      isFurther = this.#entry === null;
     } else if (typeof once === 'object') {
       // Requests with the same idempotency key get the same grant, too.
       this.#others.push(this.#take(JSON.stringify(once.key)));
@@ -112,19 +112,19 @@ export class Acquisition {
 
   /** An earlier caller with this lease may have left a grant or a waiter in the cluster. */
   get isInherited(): boolean {
-    return this.#claim?.isInherited ?? false;
+    return this.#entry?.isInherited ?? false;
   }
 
   /** The lease may still hold a "spent" grant: one whose handle was released or lost. */
   get hasSpentGrant(): boolean {
-    return (this.#claim?.spentToken ?? null) !== null;
+    return (this.#entry?.spentToken ?? null) !== null;
   }
 
   /** Releases the grant of an earlier handle, so that the lease gets a new token. */
   async releaseSpent(options: AcquireOptions): Promise<void> {
-    if (this.#claim === null) return;
+    if (this.#entry === null) return;
     const run = { ...runOptions(options), once: undefined };
-    await withErrorOutcome('none', this.#releaseSpent(this.#claim, this.#context.caller, this.calls.name, run));
+    await withErrorOutcome('none', this.#releaseSpent(this.#entry, this.#context.caller, this.calls.name, run));
   }
 
   /**
@@ -132,19 +132,19 @@ export class Acquisition {
    * permits, for which the caller would wait in vain. Resolves with whether there was such a grant.
    */
   async releaseObstacle(options: AcquireOptions): Promise<boolean> {
-    const claim = this.#claim;
-    if (claim === null) return false;
+    const entry = this.#entry;
+    if (entry === null) return false;
     const { caller } = this.#context;
     const run = { ...runOptions(options), once: undefined };
     try {
       const { holders } = await this.#look(caller, this.calls.name, run);
-      claim.spentToken = this.#tokenIn(holders);
-      if (claim.spentToken === null) return false;
-      await this.#releaseSpent(claim, caller, this.calls.name, run);
+      entry.spentToken = this.#tokenIn(holders);
+      if (entry.spentToken === null) return false;
+      await this.#releaseSpent(entry, caller, this.calls.name, run);
       return true;
     } catch (error) {
       // The caller must not ask again while a release may be on its way.
-      if (claim.spentToken !== null || !KvorumError.is(error)) throw error;
+      if (entry.spentToken !== null || !KvorumError.is(error)) throw error;
       return false;
     }
   }
@@ -153,9 +153,9 @@ export class Acquisition {
     invariant(this.#phase === 'asking', 'an acquisition gets one grant');
     this.#phase = 'held';
     this.#ttlMs = ttlMs;
-    // Claim the lease that was made for this lock too: a program can pass `lock.lease` to another
-    // call for the same name, which must not get the same grant.
-    if (this.#claim === null) this.#others.push(this.#take(lease, this.#context.holds));
+    // Register the lease that was made for this lock too: a program can pass `lock.lease` to
+    // another call for the same name, which must not get the same grant.
+    if (this.#entry === null) this.#others.push(this.#take(lease, this.#context.holds));
   }
 
   /** Ends a failed acquisition. Unless the lease certainly holds nothing, the sweep follows. */
@@ -163,18 +163,18 @@ export class Acquisition {
     // The reason of an abort, such as the loss of another lock, says nothing about this request.
     const isRefused = KvorumError.is(error) && error.outcome === 'none' && error !== this.options.signal?.reason;
     const isUntouched = isRefused && !this.isInherited && !this.hasSpentGrant;
-    if (isUntouched) this.#claim?.drop();
+    if (isUntouched) this.#entry?.drop();
     else this.#leave(0);
     // The caller may repeat its idempotency key.
     if (this.#phase === 'asking') this.#dropOthers();
     this.#phase = 'ended';
   }
 
-  /** Frees all claims at once, since the grant no longer exists in the cluster. */
+  /** Frees all entries at once, since the grant no longer exists in the cluster. */
   drop(): void {
     invariant(this.#phase !== 'asking', 'a grant ends only after it was given');
     this.#phase = 'ended';
-    this.#claim?.drop();
+    this.#entry?.drop();
     this.#dropOthers();
   }
 
@@ -186,7 +186,7 @@ export class Acquisition {
     invariant(this.#phase !== 'asking', 'a grant is lost only after it was given');
     // A listener of another lock of the same set may have released this lock meanwhile.
     if (this.#phase === 'held') this.#phase = 'lost';
-    if (this.#claim !== null) this.#claim.spentToken = token;
+    if (this.#entry !== null) this.#entry.spentToken = token;
     this.#leave(this.calls.delayMs);
   }
 
@@ -194,7 +194,7 @@ export class Acquisition {
   release(grant: Grant, endsBy: number): Promise<void> {
     invariant(this.#phase === 'held' || this.#phase === 'lost', 'a grant is released once');
     this.#phase = 'ended';
-    if (this.#claim !== null) this.#claim.spentToken = grant.token;
+    if (this.#entry !== null) this.#entry.spentToken = grant.token;
     this.#leave(0);
     return releaseOrExpire(this.#context, endsBy, async (transport, attempt) => {
       await this.calls.release(transport, { name: this.calls.name, token: grant.token }, attempt);
@@ -223,44 +223,42 @@ export class Acquisition {
     this.#home.refuseIfClosing();
   }
 
-  /**
-   * Claims this lock for a lease id or an idempotency key. Null if another caller has the claim.
-   */
-  #take(source: string, holds = this.#home): GrantClaim | null {
-    const claims = (holds.claims ??= new GrantClaims());
+  /** Takes the entry for a lease id or an idempotency key. Null if another caller has it. */
+  #take(source: string, holds = this.#home): GrantEntry | null {
+    const registry = (holds.registry ??= new GrantRegistry());
     const { caller, scope } = this.#context;
-    return claims.take(caller.environment, `${source} ${scope}${this.calls.name}`);
+    return registry.take(caller.environment, `${source} ${scope}${this.calls.name}`);
   }
 
   #dropOthers(): void {
-    for (const claim of this.#others) claim?.drop();
+    for (const entry of this.#others) entry?.drop();
   }
 
   /** Leaves a grant that may still exist to the sweep, or after `delayMs` to the next caller. */
   #leave(delayMs: number): void {
     // The grant ends when it would have ended with a lease of its own.
     const afterMs = this.#ttlMs + EXPIRY_DELAY_MS + this.calls.delayMs;
-    this.#claim?.leave({ afterMs, run: (claim) => this.#sweep(claim) }, delayMs);
+    this.#entry?.leave({ afterMs, run: (entry) => this.#sweep(entry) }, delayMs);
     // Such a grant has a lease that was made for it, and so expires by itself. No caller may take
-    // it over, and the sweep only frees the claim.
-    for (const claim of this.#others) claim?.leave({ afterMs, run: () => Promise.resolve(true) }, Infinity);
+    // it over, and the sweep only frees the entry.
+    for (const entry of this.#others) entry?.leave({ afterMs, run: () => Promise.resolve(true) }, Infinity);
   }
 
   /** Releases the grant that the caller may have left. Resolves with false to be called again. */
-  async #sweep(claim: GrantClaim): Promise<boolean> {
+  async #sweep(entry: GrantEntry): Promise<boolean> {
     // The lease may outlive the client of the caller, and may belong to another scope.
     const { caller } = isLeaseHandle(this.lease) ? this.lease.context.root : this.#context.root;
     const name = this.#context.scope + this.calls.name;
     if (caller.closing !== null || this.lease?.signal.aborted === true) return true;
     try {
       // Without a handle of the lease, an unknown grant may belong to another process.
-      if (claim.spentToken === null && this.lease !== null) {
+      if (entry.spentToken === null && this.lease !== null) {
         const { holders, queue } = await this.#look(caller, name, {});
-        if (claim.isDropped) return true;
+        if (entry.isDropped) return true;
         if (queue.some(({ lease }) => lease === this.#leaseId)) return false;
-        claim.spentToken = this.#tokenIn(holders);
+        entry.spentToken = this.#tokenIn(holders);
       }
-      await this.#releaseSpent(claim, caller, name, {});
+      await this.#releaseSpent(entry, caller, name, {});
       return true;
     } catch (error) {
       // After a refusal, the grant ends with its lease.
@@ -276,8 +274,8 @@ export class Acquisition {
     return holders.find(({ lease }) => lease === this.#leaseId)?.token ?? null;
   }
 
-  async #releaseSpent(claim: GrantClaim, caller: Calls, name: string, run: RunOptions): Promise<void> {
-    const token = claim.spentToken;
+  async #releaseSpent(entry: GrantEntry, caller: Calls, name: string, run: RunOptions): Promise<void> {
+    const token = entry.spentToken;
     if (token === null) return;
     try {
       await caller.run('idempotent', run, (transport, attempt) =>
@@ -286,6 +284,6 @@ export class Acquisition {
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_LOCK_LOST')) throw error;
     }
-    claim.spentToken = null;
+    entry.spentToken = null;
   }
 }

@@ -192,7 +192,7 @@ export class HoldHandle implements Hold {
     this.#context.untrack(this);
     // A program need not close a lost handle, so its lease must end by itself.
     this.#ownLease?.expire();
-    // A function keeps the claim until it has ended.
+    // A function keeps the entry of its grant until it has ended.
     if (this.#work !== null) return;
     this.#acquisition.list('delete', this.#grant, this.#drainable);
     if (this.#life.isGone) this.#acquisition.drop();

@@ -3,7 +3,7 @@
  * before it has drained that work (docs/adr/0047).
  */
 import { KvorumError } from '../../errors.ts';
-import type { GrantClaims } from './grant-claims.ts';
+import type { GrantRegistry } from './grant-registry.ts';
 
 /** A lease, as the locks on it need it. They are lost when its signal aborts. */
 export interface LockLease {
@@ -27,8 +27,8 @@ export interface Drainable {
 }
 
 export class Holds {
-  /** Null until the first claim. */
-  claims: GrantClaims | null = null;
+  /** Null until the first entry is taken. */
+  registry: GrantRegistry | null = null;
   /** Handles of the leases that this client renews or is closing, by id. */
   readonly leases = new Map<string, LockLease>();
   /** Controllers of the acquisitions that wait in a queue. */

@@ -1,7 +1,7 @@
 /** The calls of `transact` and the groups in which they share a commit. */
 import type { SharingCall } from '../calls/sharing-call.ts';
 import type { Attempt, Outcome, TransactionRequest } from './attempt.ts';
-import type { Footprint } from './claims.ts';
+import type { Footprint } from './intents.ts';
 
 /**
  * A function that takes longer, without its reads, is slow. It gets a group of its own, so that it

@@ -17,7 +17,7 @@
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { changedName, CONFLICTS_IN_A_ROW, isSlow, SLOW_MS, type Call, type Group } from './call-group.ts';
-import type { Claims } from './claims.ts';
+import type { Intents } from './intents.ts';
 import { RecentNames } from './recent-names.ts';
 
 /** Longest wait for a call that has lost, which may go on losing against other clients. */
@@ -34,7 +34,7 @@ const LAST_SHARE = 0.1;
 
 export class LoserProtection {
   readonly #environment: ClientEnvironment;
-  readonly #claims: Claims<Group>;
+  readonly #intents: Intents<Group>;
   /** Returns the groups behind which a call queues anyway. */
   readonly #blockersOf: (call: Call) => readonly Group[];
   /** Keys and ranges for which a call has lost although the writers of this client waited. */
@@ -42,9 +42,9 @@ export class LoserProtection {
   /** Keys and ranges for which a call has timed out although a writer waited until then. */
   readonly #hopeless: RecentNames;
 
-  constructor(environment: ClientEnvironment, claims: Claims<Group>, blockersOf: (call: Call) => readonly Group[]) {
+  constructor(environment: ClientEnvironment, intents: Intents<Group>, blockersOf: (call: Call) => readonly Group[]) {
     this.#environment = environment;
-    this.#claims = claims;
+    this.#intents = intents;
     this.#blockersOf = blockersOf;
     this.#futile = new RecentNames(environment, FUTILE_MS);
     this.#hopeless = new RecentNames(environment, FUTILE_MS);
@@ -57,15 +57,15 @@ export class LoserProtection {
       call.starvedAt = Math.min(call.starvedAt, conflicts);
   }
 
-  /** Makes the claims for which writers wait, if a call that has lost needs them. */
+  /** Declares the intents for which writers wait, if a call that has lost needs them. */
   protect(group: Group, call: Call): void {
-    if (call.conflicts < MAX_CHANGER_CONFLICTS && this.#claims.claimLostChanges(group, call.footprint))
+    if (call.conflicts < MAX_CHANGER_CONFLICTS && this.#intents.declareLostChanges(group, call.footprint))
       group.changer = call;
     const losses = call.conflicts - call.starvedAt;
     const isStarving = losses >= 0 && losses < CONFLICTS_IN_A_ROW - 1;
     if (this.#isEnding(call) || (isStarving && changedName(call, this.#futile) === undefined)) {
       group.loser = call;
-      this.#claims.claimLostReads(group, call.footprint);
+      this.#intents.declareLostReads(group, call.footprint);
     }
   }
 
@@ -74,13 +74,13 @@ export class LoserProtection {
    * settle. They were sent before the protection, and would spoil the next of few long attempts.
    */
   mustSettle(group: Group, conflicts: number): boolean {
-    const claims = this.#claims;
+    const intents = this.#intents;
     // The commit of a call that has timed out may still be on its way.
     const disturbs = (call: Call): boolean =>
-      call.phase !== 'pending' && claims.losersOf(call.footprint).includes(group);
+      call.phase !== 'pending' && intents.losersOf(call.footprint).includes(group);
     const { loser } = group;
     if (conflicts !== loser?.starvedAt || !isSlow(loser)) return false;
-    return [...claims.groups.keys()].some(({ calls }) => calls.some(disturbs));
+    return [...intents.groups.keys()].some(({ calls }) => calls.some(disturbs));
   }
 
   noteIfFutile({ loser }: Group, conflicts: number): void {
@@ -101,7 +101,7 @@ export class LoserProtection {
    * are under way spoil the first. The wait is short, so it also suits a call with a signal.
    */
   #waitForChanger(call: Call): Promise<void> | undefined {
-    const group = this.#claims
+    const group = this.#intents
       .changersOf(call.footprint)
       .find((each) => each.changer!.phase !== 'answered' && !this.#blockersOf(call).includes(each));
     if (group === undefined) return undefined;
@@ -120,7 +120,7 @@ export class LoserProtection {
   #loserBefore(call: Call): Group | undefined {
     // A signal may have a short deadline, which the call cannot see.
     if (call.signal !== undefined) return undefined;
-    return this.#claims.losersOf(call.footprint).find((group) => {
+    return this.#intents.losersOf(call.footprint).find((group) => {
       const loser = group.loser!;
       if (loser.phase === 'answered' || changedName(loser, this.#hopeless) !== undefined) return false;
       // A shorter wait only moves the write into a later attempt, which the loser may need.

@@ -32,7 +32,7 @@ import {
   type Group,
   type TransactionCall,
 } from './call-group.ts';
-import { Claims } from './claims.ts';
+import { Intents } from './intents.ts';
 import { Commit, type Conflict } from './commit.ts';
 import { FunctionClock } from './function-clock.ts';
 import { LoserProtection } from './loser-protection.ts';
@@ -59,7 +59,7 @@ export class Transactor {
   readonly #environment: ClientEnvironment;
   readonly #clock: FunctionClock;
   readonly #numbers: NumberSupport;
-  readonly #claims = new Claims<Group>();
+  readonly #intents = new Intents<Group>();
   readonly #protection: LoserProtection;
   /** Keys and ranges of the last conflicts. */
   readonly #contended: RecentNames;
@@ -72,7 +72,7 @@ export class Transactor {
     this.#environment = caller.environment;
     this.#clock = new FunctionClock(caller.environment);
     this.#numbers = new NumberSupport(caller);
-    this.#protection = new LoserProtection(caller.environment, this.#claims, (call) => this.#blockersOf(call));
+    this.#protection = new LoserProtection(caller.environment, this.#intents, (call) => this.#blockersOf(call));
     this.#contended = new RecentNames(caller.environment, CONTENDED_MS);
   }
 
@@ -141,7 +141,7 @@ export class Transactor {
     }
     const [blocker, other] = this.#blockersOf(call);
     if (blocker === undefined) {
-      const adding = this.#claims.adderOf(call.footprint);
+      const adding = this.#intents.adderOf(call.footprint);
       if (adding !== undefined && admits(adding, call)) this.#add(adding, call);
       else {
         markTaken(call);
@@ -169,8 +169,8 @@ export class Transactor {
       if (blocker !== undefined) {
         blocker.waiting.push(call);
         // A call that needs two busy keys would be passed between their groups without end, because
-        // each key is claimed again at once. So later calls for either key queue behind it.
-        if (!blocker.isSlow) this.#claims.redirect(call.awaited, blocker, (holder) => !holder.isSlow);
+        // each key is declared again at once. So later calls for either key queue behind it.
+        if (!blocker.isSlow) this.#intents.redirect(call.awaited, blocker, (holder) => !holder.isSlow);
       } else if (shared !== undefined && admits(shared, call)) this.#add(shared, call);
       else if (isSlow(call)) this.#open(call);
       else shared = this.#open(call);
@@ -179,7 +179,7 @@ export class Transactor {
 
   #blockersOf(call: Call): Group[] {
     const groups: Group[] = [];
-    this.#claims.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
+    this.#intents.findBlockers(call.footprint, this.#readsNumbers(call), (group, name) => {
       call.awaited.add(name);
       if (!groups.includes(group) && groups.push(group) === 1) call.contended = name;
     });
@@ -210,12 +210,12 @@ export class Transactor {
   #add(group: Group, call: Call): void {
     group.calls.push(call);
     for (const name of namesOf(call)) group.names?.add(name);
-    this.#claim(group, call);
+    this.#declare(group, call);
   }
 
-  #claim(group: Group, call: Call): void {
-    this.#claims.claimWrites(group, call.footprint, this.#readsNumbers(call));
-    if (isSlow(call)) this.#claims.claimSlowReads(group, call.footprint);
+  #declare(group: Group, call: Call): void {
+    this.#intents.declareWrites(group, call.footprint, this.#readsNumbers(call));
+    if (isSlow(call)) this.#intents.declareSlowReads(group, call.footprint);
     if (call.conflicts > 0) this.#protection.protect(group, call);
   }
 
@@ -228,7 +228,7 @@ export class Transactor {
     while (snapshot !== null) {
       snapshot = await this.#commit(group, await this.#execute(group, snapshot, snapshot === first));
     }
-    this.#claims.release(group);
+    this.#intents.release(group);
     const { calls, waiting } = group;
     // A slow call that keeps losing lets its waiters go first, whose signals may soon abort.
     const yields = group.isSlow && calls.some(({ conflicts }) => conflicts >= CONFLICTS_IN_A_ROW);
@@ -269,7 +269,7 @@ export class Transactor {
         break;
       }
       take(call);
-      this.#claim(group, call);
+      this.#declare(group, call);
       if (this.#environment.now() >= endsAt) break;
     }
     group.waiting.unshift(...calls);
@@ -339,7 +339,7 @@ export class Transactor {
       call.attemptMs = call.last!.stopwatch.ms + 2 * (this.#environment.now() - sentAt);
       call.contended = changedName(call, changed) ?? call.contended;
       this.#protection.noteIfStarving(call);
-      this.#claim(group, call);
+      this.#declare(group, call);
       putBack(call);
     }
   }
@@ -351,8 +351,8 @@ export class Transactor {
    */
   #mustYield(group: Group): boolean {
     const { calls, waiting } = group;
-    if (!this.#claims.blocks(group, () => true)) return false;
-    if (this.#claims.blocks(group, (name) => this.#contended.has(name))) return true;
+    if (!this.#intents.blocks(group, () => true)) return false;
+    if (this.#intents.blocks(group, (name) => this.#contended.has(name))) return true;
     return calls.length + waiting.length > 1 && this.#environment.random() < YIELD_SHARE;
   }
 

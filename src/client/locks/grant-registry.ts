@@ -1,12 +1,12 @@
 /**
- * GrantClaims gives each grant at most one live handle.
+ * GrantRegistry gives each grant at most one live handle.
  *
  * The cluster answers all requests of a lease for a name with the same grant, so that a retry or a
  * restarted process finds its lock again. It cannot tell a retry from a second caller. So a caller
- * claims the pair of lease and name in its client first.
+ * first takes the *entry* for the pair of lease and name in this registry of its client.
  *
  * A grant can outlast its handle, because a shared lease goes on: the handle was lost, its release
- * failed, or its caller gave up before the answer. The claim then stays until the next caller takes
+ * failed, or its caller gave up before the answer. The entry then stays until the next caller takes
  * it over, or until its sweep has released the grant.
  */
 import { leaseNow, type ClientEnvironment } from '../../base/environment.ts';
@@ -16,29 +16,29 @@ export interface Sweep {
   /** Time before each attempt. */
   readonly afterMs: number;
   /** Resolves with whether the sweep is complete. Never rejects. */
-  run(claim: GrantClaim): Promise<boolean>;
+  run(entry: GrantEntry): Promise<boolean>;
 }
 
-export class GrantClaims {
-  readonly #claims = new Map<string, GrantClaim>();
+export class GrantRegistry {
+  readonly #entries = new Map<string, GrantEntry>();
 
-  /** Returns null if another caller has the claim. */
-  take(environment: ClientEnvironment, key: string): GrantClaim | null {
-    const earlier = this.#claims.get(key);
+  /** Returns null if another caller has the entry. */
+  take(environment: ClientEnvironment, key: string): GrantEntry | null {
+    const earlier = this.#entries.get(key);
     if (earlier?.isBusy === true) return null;
     earlier?.drop();
-    const claim = new GrantClaim(environment, earlier, () => this.#claims.delete(key));
-    this.#claims.set(key, claim);
-    return claim;
+    const entry = new GrantEntry(environment, earlier, () => this.#entries.delete(key));
+    this.#entries.set(key, entry);
+    return entry;
   }
 
   /** Cancels all sweeps, since the client is closed. Other clients may still use its leases. */
   close(): void {
-    for (const claim of this.#claims.values()) claim.endSweeps();
+    for (const entry of this.#entries.values()) entry.endSweeps();
   }
 }
 
-export class GrantClaim {
+export class GrantEntry {
   /**
    * Token of a grant whose handle has ended. No other handle may get that grant: a release of the
    * token may still be on its way.
@@ -53,7 +53,7 @@ export class GrantClaim {
   #maySweep = true;
   #cancelSweep: (() => void) | null = null;
 
-  constructor(environment: ClientEnvironment, earlier: GrantClaim | undefined, onDrop: () => void) {
+  constructor(environment: ClientEnvironment, earlier: GrantEntry | undefined, onDrop: () => void) {
     this.spentToken = earlier?.spentToken ?? null;
     this.isInherited = earlier !== undefined;
     this.#environment = environment;
@@ -69,7 +69,7 @@ export class GrantClaim {
     return this.#isDropped;
   }
 
-  /** Ends the claim. The lease holds nothing that needs a sweep. */
+  /** Ends the entry. The lease holds nothing that needs a sweep. */
   drop(): void {
     if (this.#isDropped) return;
     this.#isDropped = true;

@@ -1,11 +1,12 @@
 /**
- * Claims tells which commits of a client would conflict with a transaction, so that it can wait for
- * them instead of failing.
+ * Intents tells which commits of a client would conflict with a transaction, so that it can wait
+ * for them instead of failing.
  *
- * A group claims the keys that it writes, and their readers wait. A call that is slow or starving
- * also claims what it reads, and then the writers wait. Otherwise a job that lists `inbox/` would
- * lose again and again against the requests of its own process. Additions wait for no writer,
- * so a call that has lost claims the keys that it both reads and writes against them.
+ * A group declares an *intent* on each key that it writes, and the readers of that key wait. A call
+ * that is slow or starving also declares what it reads, and then the writers wait. Otherwise a job
+ * that lists `inbox/` would lose again and again against the requests of its own process. Additions
+ * wait for no writer. So a call that has lost also declares the keys that it both reads and writes,
+ * and the additions to these keys wait.
  */
 
 /** Keys and prefixes that the last attempt of a call has used. */
@@ -21,7 +22,7 @@ export interface Footprint {
 
 type Found<G> = (group: G, name: string) => void;
 
-export class Claims<G extends object> {
+export class Intents<G extends object> {
   /** By keys, and by the prefixes that a group both lists and writes. */
   readonly #writers = new Map<string, G>();
   readonly #readers = new Map<string, G>();
@@ -34,25 +35,25 @@ export class Claims<G extends object> {
   readonly #changers = new Map<string, G>();
   /** Newest group that adds to a key. Nothing waits for it. */
   readonly #adders = new Map<string, G>();
-  /** The claims of each group. */
+  /** The intents of each group. */
   readonly groups = new Map<G, [Map<string, G>, string][]>();
 
   /** `readsNumbers`: the additions count as reads and puts. */
-  claimWrites(group: G, footprint: Footprint, readsNumbers: boolean): void {
-    for (const key of footprint.puts) this.#claim(this.#writers, key, group);
-    for (const prefix of changedPrefixes(footprint)) this.#claim(this.#writers, prefix, group);
+  declareWrites(group: G, footprint: Footprint, readsNumbers: boolean): void {
+    for (const key of footprint.puts) this.#declare(this.#writers, key, group);
+    for (const prefix of changedPrefixes(footprint)) this.#declare(this.#writers, prefix, group);
     for (const key of footprint.additions) {
-      if (readsNumbers) this.#claim(this.#writers, key, group);
+      if (readsNumbers) this.#declare(this.#writers, key, group);
       else this.#take(this.#adders, key, group);
     }
   }
 
-  claimSlowReads(group: G, { reads, prefixes }: Footprint): void {
-    for (const name of [...reads, ...prefixes]) this.#claim(this.#readers, name, group);
+  declareSlowReads(group: G, { reads, prefixes }: Footprint): void {
+    for (const name of [...reads, ...prefixes]) this.#declare(this.#readers, name, group);
   }
 
-  /** The group replaces another group that has claimed the same name. */
-  claimLostReads(group: G, { reads, prefixes, numbers }: Footprint): void {
+  /** The group replaces another group that has declared the same name. */
+  declareLostReads(group: G, { reads, prefixes, numbers }: Footprint): void {
     for (const key of [...reads, ...numbers]) this.#take(this.#losers, key, group);
     for (const prefix of prefixes) {
       this.#take(this.#listers, prefix, group);
@@ -60,8 +61,8 @@ export class Claims<G extends object> {
     }
   }
 
-  /** Claims the keys that a call writes after it has read or listed them. False if it has none. */
-  claimLostChanges(group: G, { reads, prefixes, puts, additions }: Footprint): boolean {
+  /** Declares the keys that a call writes after it has read or listed them. False for none. */
+  declareLostChanges(group: G, { reads, prefixes, puts, additions }: Footprint): boolean {
     const keys = [...puts, ...additions].filter(
       (key) => reads.includes(key) || prefixes.some((prefix) => key.startsWith(prefix)),
     );
@@ -78,14 +79,14 @@ export class Claims<G extends object> {
   }
 
   release(group: G): void {
-    for (const [claims, name] of this.groups.get(group) ?? []) if (claims.get(name) === group) claims.delete(name);
+    for (const [intents, name] of this.groups.get(group) ?? []) if (intents.get(name) === group) intents.delete(name);
     this.groups.delete(group);
     if (this.#listers.size === 0) this.#prefixLengths.clear();
   }
 
   /** Whether other calls would wait for a group, because of a name that passes `test`. */
   blocks(group: G, test: (name: string) => boolean): boolean {
-    return this.groups.get(group)?.some(([claims, name]) => claims !== this.#adders && test(name)) === true;
+    return this.groups.get(group)?.some(([intents, name]) => intents !== this.#adders && test(name)) === true;
   }
 
   /** Finds the groups that write what a call reads, and the slow ones that read its writes. */
@@ -118,22 +119,22 @@ export class Claims<G extends object> {
     return numbers.map((key) => this.#adders.get(key)).find((group) => group !== undefined);
   }
 
-  #claim(claims: Map<string, G>, name: string, group: G): void {
-    if (!claims.has(name)) this.#take(claims, name, group);
+  #declare(intents: Map<string, G>, name: string, group: G): void {
+    if (!intents.has(name)) this.#take(intents, name, group);
   }
 
-  #take(claims: Map<string, G>, name: string, group: G): void {
-    if (claims.get(name) === group) return;
-    claims.set(name, group);
+  #take(intents: Map<string, G>, name: string, group: G): void {
+    if (intents.get(name) === group) return;
+    intents.set(name, group);
     const own = this.groups.get(group);
-    if (own === undefined) this.groups.set(group, [[claims, name]]);
-    else own.push([claims, name]);
+    if (own === undefined) this.groups.set(group, [[intents, name]]);
+    else own.push([intents, name]);
   }
 }
 
-function find<G>(claims: ReadonlyMap<string, G>, names: readonly string[], found: Found<G>): void {
+function find<G>(intents: ReadonlyMap<string, G>, names: readonly string[], found: Found<G>): void {
   for (const name of names) {
-    const group = claims.get(name);
+    const group = intents.get(name);
     if (group !== undefined) found(group, name);
   }
 }
