@@ -1,6 +1,12 @@
-/** Rule for the signal of a call that shares its commit: of a transaction, or of an update. */
+/** Limits and phases of the calls that share a commit: transactions, and updates. */
 import { reasonOf } from '../../base/environment.ts';
 import { invariant } from '../../errors.ts';
+
+/** Limits on the calls that wait for one key, and on all calls. A flooded key leaves room. */
+export const MAX_CALLS_OF_KEY = 10_000;
+export const MAX_CALLS = 100_000;
+/** A value from this size on may be too large. Only the store knows, so it must see that value. */
+export const LARGE_BYTES = 16 * 1024;
 
 /**
  * - `pending`: the call runs or waits, and has had no effect.

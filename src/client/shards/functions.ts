@@ -1,10 +1,10 @@
 /** Functions of the user, prepared for the instance that calls them. */
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { warn } from '../../base/warning.ts';
+import { checkFunction, invalidOption } from '../../errors.ts';
 import { asWorkOn } from './enclosing-call.ts';
 import type { InstanceHealth } from './instance-health.ts';
-import { invalid, type ShardJoinOptions } from './options.ts';
-import { checkFunction } from './runtime-options.ts';
+import type { ShardJoinOptions } from './options.ts';
 import { ShardErrors } from './shard-errors.ts';
 import type { ReportError, Shard, ShardFunctions } from './shard.ts';
 import { acquireWith } from './worker.ts';
@@ -18,7 +18,7 @@ export function functionsOf(
   const { onAcquire = () => undefined, worker } = options;
   const onError = reporting(options.onError, environment);
   if (options.onAcquire !== undefined && worker !== undefined) {
-    throw invalid('onAcquire', 'absent if worker is given');
+    throw invalidOption('onAcquire', 'must be absent if worker is given');
   }
   // The kit has no entities, and each context slows all promises of the process down.
   const isTraced = options.isService !== true && (options.onAcquire ?? worker) !== undefined;

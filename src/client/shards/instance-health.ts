@@ -6,10 +6,10 @@
 import type { Failure } from '../../api/shard-failures.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
-import { messageOf } from '../../errors.ts';
+import { invalidOption, messageOf } from '../../errors.ts';
 import { checkNames } from '../calls/unknown-options.ts';
 import { FETCH_CHECKER, startCheck, type RunningCheck } from '../services/check.ts';
-import { invalid, type ShardCheck } from './options.ts';
+import type { ShardCheck } from './options.ts';
 import type { Shard } from './shard.ts';
 
 const KINDS = ['run', 'http', 'tcp'];
@@ -74,9 +74,9 @@ export class InstanceHealth {
   /** Throws ERR_INVALID_ARGUMENT (`details.option`). */
   startCheck(check: ShardCheck, address = ''): void {
     if (typeof check !== 'object' || check === null || 'ttl' in check || !KINDS.some((kind) => kind in check)) {
-      throw invalid('check', 'an object with run, http or tcp');
+      throw invalidOption('check', 'must be an object with run, http or tcp');
     }
-    if ('run' in check && typeof check.run !== 'function') throw invalid('check.run', 'a function');
+    if ('run' in check && typeof check.run !== 'function') throw invalidOption('check.run', 'must be a function');
     checkNames('join', check, { run: 1, http: 1, tcp: 1, interval: 1, timeout: 1 }, 'check.');
     const { interval = '5s', timeout = '2s' } = check;
     const noticeMs = 1.1 * durationMs('check.interval', interval) + durationMs('check.timeout', timeout);

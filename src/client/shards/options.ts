@@ -1,6 +1,6 @@
 /** Options of shard spaces, and their validation. */
 import type { Duration } from '../../base/duration-option.ts';
-import { invalidOption, type KvorumError } from '../../errors.ts';
+import { invalidOption } from '../../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { CheckTiming } from '../services/check.ts';
 import type { ClockReading } from './messages.ts';
@@ -147,16 +147,12 @@ export interface ShardSpaceOptions {
   readonly maxMovingRatio?: number | undefined;
 }
 
-export function invalid(option: string, expected: string): KvorumError {
-  return invalidOption(option, `must be ${expected}`);
-}
-
 /**
  * Validates a text that becomes a segment of a URL path. `.` and `..` have a meaning of their own
  * there.
  */
 export function checkText(option: string, text: unknown): string {
   if (typeof text !== 'string' || /^\.{0,2}$/u.test(text))
-    throw invalid(option, 'a string other than "", "." and ".."');
+    throw invalidOption(option, 'must be a string other than "", "." and ".."');
   return text;
 }

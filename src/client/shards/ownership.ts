@@ -13,7 +13,7 @@
 import { Backoff } from '../../base/backoff.ts';
 import { leaseNow, pause, type ClientEnvironment } from '../../base/environment.ts';
 import { runAt } from '../locks/lease-timer.ts';
-import { invariant, KvorumError } from '../../errors.ts';
+import { invalidOption, invariant, KvorumError } from '../../errors.ts';
 import type { RateMeter } from '../calls/rate-meter.ts';
 import { safePart } from '../locks/keep-alive.ts';
 import type { AcquireGate } from './acquire-gate.ts';
@@ -21,8 +21,15 @@ import { Admissions, type AdmissionOptions, type AdmittedRequest } from './drain
 import { streamWaitMs, type StreamLimits } from './drain/stream-wait.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
-import { invalid } from './options.ts';
-import { isStop, MAX_FAILING_MS, type EndOfWork, type Shard, type ShardFunctions, type ShardStep } from './shard.ts';
+import {
+  isStop,
+  MAX_FAILING_MS,
+  RESTART_BACKOFF,
+  type EndOfWork,
+  type Shard,
+  type ShardFunctions,
+  type ShardStep,
+} from './shard.ts';
 
 export interface OwnershipOptions extends ShardFunctions, AdmissionOptions, StreamLimits {
   readonly environment: ClientEnvironment;
@@ -44,8 +51,6 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions, Stre
   /** Called after each error of `onAcquire` once it has failed for long. May release the shard. */
   giveUp(shard: Shard): void;
 }
-
-const BACKOFF = { baseMs: 100, maxMs: 10_000 };
 
 type Phase = 'acquiring' | 'open' | 'draining' | 'ended';
 
@@ -297,7 +302,7 @@ export class Ownership implements Shard {
   /** Returns the function that ends the work, or null if the drain began before. */
   async #acquire(): Promise<EndOfWork | null> {
     const { environment, gate, onAcquire } = this.#options;
-    const backoff = new Backoff(environment, BACKOFF);
+    const backoff = new Backoff(environment, RESTART_BACKOFF);
     let failingSince: number | null = null;
     const call = async (): Promise<EndOfWork | null> => {
       // The wait may have been longer than the lease.
@@ -332,5 +337,5 @@ export class Ownership implements Shard {
 /** The limit keeps every sum finite: a node refuses a sync with another load. */
 function checkUnits(units: unknown): number {
   if (typeof units === 'number' && units >= 0 && units <= Number.MAX_SAFE_INTEGER) return units;
-  throw invalid('units', `a number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+  throw invalidOption('units', `must be a number from 0 to ${Number.MAX_SAFE_INTEGER}`);
 }

@@ -2,7 +2,7 @@
 import { Backoff } from '../../base/backoff.ts';
 import { reasonOf } from '../../base/environment.ts';
 import { shardOfKey } from '../../base/key-hash.ts';
-import { KvorumError } from '../../errors.ts';
+import { checkFunction, KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
@@ -11,7 +11,7 @@ import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';
 import { afterEffect } from './not-owner.ts';
-import { checkFunction, checkKey } from './runtime-options.ts';
+import { checkKey } from './runtime-options.ts';
 
 export type LookupOptions = Omit<CallOptions, 'once'>;
 

@@ -3,16 +3,14 @@ import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/client-limits.ts';
 import { durationMs } from '../../base/duration-option.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { randomId } from '../../base/random-id.ts';
+import { invalidOption } from '../../errors.ts';
 import type { ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
-import { checkText, invalid, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
+import { checkText, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
 
 export function checkKey(key: unknown): string {
-  if (typeof key !== 'string') throw invalid('key', `a string, not ${key === null ? 'null' : `a ${typeof key}`}`);
+  if (typeof key !== 'string')
+    throw invalidOption('key', `must be a string, not ${key === null ? 'null' : `a ${typeof key}`}`);
   return key;
-}
-
-export function checkFunction(option: string, value: unknown): void {
-  if (typeof value !== 'function') throw invalid(option, 'a function');
 }
 
 /** A caller that guesses the secret can choose its address. */
@@ -20,7 +18,7 @@ const MIN_SECRET_LENGTH = 16;
 
 export function checkForwardSecret(secret: unknown): string | undefined {
   if (secret === undefined || (typeof secret === 'string' && secret.length >= MIN_SECRET_LENGTH)) return secret;
-  throw invalid('forwardSecret', `a string of at least ${MIN_SECRET_LENGTH} characters`);
+  throw invalidOption('forwardSecret', `must be a string of at least ${MIN_SECRET_LENGTH} characters`);
 }
 
 export function joinRequest(
@@ -30,7 +28,7 @@ export function joinRequest(
 ): ShardsJoinRequest {
   const { instance = randomId(environment), ttl = '5s', weight } = options;
   const ttlMs = durationMs('ttl', ttl);
-  if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) throw invalid('ttl', "from '1s' to '24h'");
+  if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) throw invalidOption('ttl', "must be from '1s' to '24h'");
   return {
     space,
     name: checkText('instance', instance),
@@ -40,7 +38,7 @@ export function joinRequest(
     ...given('appVersion', options.version, (value) => checkText('version', value)),
     ...given('weight', weight, (value) => {
       if (Number.isInteger(value) && value >= 1 && value <= MAX_WEIGHT) return value;
-      throw invalid('weight', `a whole number from 1 to ${MAX_WEIGHT}`);
+      throw invalidOption('weight', `must be a whole number from 1 to ${MAX_WEIGHT}`);
     }),
     ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
   };
@@ -48,14 +46,15 @@ export function joinRequest(
 
 function checkShards(shards: unknown): number {
   const isPower = typeof shards === 'number' && Number.isInteger(shards) && (shards & (shards - 1)) === 0;
-  if (!isPower || shards < 16 || shards > 16_384) throw invalid('shards', 'a power of two from 16 to 16384');
+  if (!isPower || shards < 16 || shards > 16_384)
+    throw invalidOption('shards', 'must be a power of two from 16 to 16384');
   return shards;
 }
 
 /** Validates a shard number. The cluster refuses numbers beyond the size of the space. */
 export function checkShard(shard: unknown): number {
   if (typeof shard === 'number' && Number.isInteger(shard) && shard >= 0) return shard;
-  throw invalid('shard', 'the number of a shard');
+  throw invalidOption('shard', 'must be the number of a shard');
 }
 
 /**
@@ -81,7 +80,7 @@ export function settingsOf(
     ...given('stabilizationMs', options.stabilizationTime, (value) => durationMs('stabilizationTime', value)),
     ...given('maxMovingRatio', options.maxMovingRatio, (ratio) => {
       if (typeof ratio === 'number' && ratio > 0 && ratio <= 1) return ratio;
-      throw invalid('maxMovingRatio', 'above 0 and up to 1');
+      throw invalidOption('maxMovingRatio', 'must be above 0 and up to 1');
     }),
   };
 }

@@ -73,3 +73,6 @@ export function isStop(error: unknown, shard: Shard): boolean {
  * Time for which a function may fail before its shard is released: another instance may succeed.
  */
 export const MAX_FAILING_MS = 60_000;
+
+/** Back-off before a function that has failed or ended is called again. */
+export const RESTART_BACKOFF = { baseMs: 100, maxMs: 10_000 };

@@ -2,7 +2,7 @@
 import { Backoff } from '../../base/backoff.ts';
 import { pause, type ClientEnvironment } from '../../base/environment.ts';
 import type { InstanceHealth } from './instance-health.ts';
-import { isStop, MAX_FAILING_MS, type EndOfShard, type ReportError, type Shard } from './shard.ts';
+import { isStop, MAX_FAILING_MS, RESTART_BACKOFF, type EndOfShard, type ReportError, type Shard } from './shard.ts';
 
 export type Worker = (shard: Shard) => unknown;
 
@@ -12,7 +12,6 @@ interface WorkerOptions {
   readonly health: InstanceHealth;
 }
 
-const BACKOFF = { baseMs: 100, maxMs: 10_000 };
 /** Running time after which a worker counts as working, and restarts without a long backoff. */
 const STEADY_MS = 10_000;
 /**
@@ -39,7 +38,7 @@ async function keepWorking(
   shard: Shard,
   { environment, onError, health }: WorkerOptions,
 ): Promise<void> {
-  const backoff = new Backoff(environment, BACKOFF);
+  const backoff = new Backoff(environment, RESTART_BACKOFF);
   let failingSince: number | null = null;
   let provenAfterMs = STEADY_MS;
   while (!shard.draining.aborted) {

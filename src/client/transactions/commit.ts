@@ -11,6 +11,7 @@ import { withErrorOutcome } from '../../base/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
 import type { RunOptions } from '../calls/open-call.ts';
+import { LARGE_BYTES } from '../calls/sharing-call.ts';
 import { keyLeasesOf } from '../locks/key-leases.ts';
 import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../transport/api.ts';
 import { exists, lease, modRevision, onBehalfOf, unchanged } from '../txn.ts';
@@ -34,8 +35,6 @@ import {
 
 /** No further attempt joins a commit that has this many bytes. */
 const MAX_SHARED_BYTES = 2 ** 20;
-/** A value from this size on may be too large. Only the cluster knows, so it must see it. */
-const LARGE_BYTES = 16 * 1024;
 /** A failed commit returns its keys up to this size, since the cluster stores that response. */
 const MAX_RETURNED_BYTES = 64 * 1024;
 

@@ -21,7 +21,7 @@ import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { isTransient, withOutcome } from '../../base/retry.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Calls } from '../calls/caller.ts';
-import { dropIfAborted, markTaken, putBack } from '../calls/sharing-call.ts';
+import { dropIfAborted, markTaken, MAX_CALLS, MAX_CALLS_OF_KEY, putBack } from '../calls/sharing-call.ts';
 import { Attempt } from './attempt.ts';
 import {
   changedName,
@@ -41,9 +41,6 @@ import { RecentNames } from './recent-names.ts';
 import { Snapshot } from './snapshot.ts';
 import { isPut } from './writes.ts';
 
-/** Limits on the calls that wait for one group, and on all calls. A flooded key leaves room. */
-const MAX_WAITING = 10_000;
-const MAX_CALLS = 100_000;
 /** Limit on the calls of a group, whose functions run without a break for other work. */
 const MAX_GROUP = 256;
 /** Longest back-off, as a multiple of the duration of the last commit, and in all. */
@@ -148,10 +145,10 @@ export class Transactor {
         this.#open(call, attempt.snapshot);
       }
     } else if (other === undefined && admits(blocker, call)) this.#add(blocker, call);
-    else if (blocker.waiting.length < MAX_WAITING) blocker.waiting.push(call);
+    else if (blocker.waiting.length < MAX_CALLS_OF_KEY) blocker.waiting.push(call);
     else {
-      const problem = `${MAX_WAITING} transactions are waiting for ${JSON.stringify(call.contended)}`;
-      call.answer({ error: overloaded(problem, MAX_WAITING) });
+      const problem = `${MAX_CALLS_OF_KEY} transactions are waiting for ${JSON.stringify(call.contended)}`;
+      call.answer({ error: overloaded(problem, MAX_CALLS_OF_KEY) });
     }
   }
 

@@ -11,21 +11,24 @@ import { Backoff } from '../../base/backoff.ts';
 import { sleep, type ClientEnvironment } from '../../base/environment.ts';
 import { withOutcome } from '../../base/retry.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
-import { dropIfAborted, markTaken, putBack, type SharingCall } from '../calls/sharing-call.ts';
+import {
+  dropIfAborted,
+  LARGE_BYTES,
+  markTaken,
+  MAX_CALLS,
+  MAX_CALLS_OF_KEY,
+  putBack,
+  type SharingCall,
+} from '../calls/sharing-call.ts';
 import { decoded, encoded, type Codec } from '../codec.ts';
 import { builtin } from '../transport/builtin.ts';
 import type { Changes, NextValue, StoredValue, ValuePlace, WriteResult } from './change.ts';
 import { changeJson } from './json-change.ts';
 import { isJsonCodec } from './json-values.ts';
 
-/** Limits on the unanswered calls of one key and of all keys. A flooded key leaves others room. */
-export const MAX_CALLS_OF_KEY = 10_000;
-const MAX_CALLS = 100_000;
 /** Limits on the work for one commit, during which no other key is served. */
 const MAX_BATCH_CALLS = 1000;
 const MAX_BATCH_BYTES = 2 * 2 ** 20;
-/** A value from this size on may be too large. Only the store knows, so it must see that value. */
-const LARGE_BYTES = 16 * 1024;
 const CONFLICT_BACKOFF = { baseMs: 5, maxMs: 100 };
 
 export interface ChangeRequest {

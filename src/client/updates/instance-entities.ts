@@ -5,13 +5,12 @@
  * for each call, a read would miss the last update. So a value has one name in the instance.
  * Nothing tells which table a `load` reads, so all rows with the same id share their name.
  */
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { checkFunction, invalidOption, KvorumError } from '../../errors.ts';
 import { checkType, runOptions } from '../calls/run-options.ts';
 import { CALL, checkNames } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { json, schemaCodec, type Codec } from '../codec.ts';
 import type { Ownership } from '../shards/ownership.ts';
-import { checkFunction } from '../shards/runtime-options.ts';
 import type { ValuePlace } from './change.ts';
 import { ChangeQueues, copyOf, type ChangeRequest } from './change-queues.ts';
 import type { Entities, EntityOptions } from './entity-types.ts';

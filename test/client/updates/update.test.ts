@@ -15,7 +15,7 @@ import {
   type Shard,
   type ShardInstance,
 } from '../../../src/client/index.ts';
-import { MAX_CALLS_OF_KEY } from '../../../src/client/updates/change-queues.ts';
+import { MAX_CALLS_OF_KEY } from '../../../src/client/calls/sharing-call.ts';
 import { MAX_UNKNOWN_OUTCOMES } from '../../../src/client/updates/value-cache.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { linkedClient, type LinkedClient } from '../generated/lock-link.ts';
