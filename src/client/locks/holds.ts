@@ -39,7 +39,7 @@ export class Holds {
   #isClosing = false;
 
   add(lease: string, hold: Drainable): void {
-    this.#byLease.set(lease, (this.#byLease.get(lease) ?? new Set<Drainable>()).add(hold));
+    this.#byLease.getOrInsertComputed(lease, () => new Set()).add(hold);
   }
 
   delete(lease: string, hold: Drainable): void {

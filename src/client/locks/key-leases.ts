@@ -39,9 +39,7 @@ const OF_RECORDS = new WeakMap<Calls, KeyLeases>();
  */
 export function keyLeasesOf(caller: Calls, isForRecords = false): KeyLeases {
   const byClient = isForRecords ? OF_RECORDS : OF_KEYS;
-  let leases = byClient.get(caller);
-  if (leases === undefined) byClient.set(caller, (leases = new KeyLeases(caller, isForRecords)));
-  return leases;
+  return byClient.getOrInsertComputed(caller, () => new KeyLeases(caller, isForRecords));
 }
 
 export class KeyLeases {

@@ -45,8 +45,7 @@ export function isWorkOn(shard: DrainingShard): boolean {
 }
 
 export function admittingShards(client: object): Set<DrainingShard> {
-  if (!admitting.has(client)) admitting.set(client, new Set());
-  return admitting.get(client)!;
+  return admitting.getOrInsertComputed(client, () => new Set());
 }
 
 /** Runs a call of `ShardInstance.run`. */

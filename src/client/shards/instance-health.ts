@@ -118,7 +118,7 @@ export class InstanceHealth {
   giveUp(shard: Shard): void {
     if (this.isRecorded || shard.draining.aborted) return;
     const now = this.#environment.now();
-    if (!this.#givenUp.has(shard.number)) this.#givenUp.set(shard.number, now);
+    this.#givenUp.getOrInsert(shard.number, now);
     shard.release();
     const suspects = [...this.#givenUp.keys()];
     const isNew = suspects.some((number) => now - (this.#excused.get(number) ?? -Infinity) >= EXCUSED_MS);

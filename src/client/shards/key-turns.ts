@@ -18,8 +18,7 @@ export class KeyTurns {
 
   /** Rejects with ERR_OVERLOADED or ERR_TIMEOUT if `call` does not get its turn. */
   async run<T>(key: string, call: () => Promise<T>): Promise<T> {
-    const queue = this.#keys.get(key) ?? { turns: new Bulkhead(key, 1, MAX_WAITING), calls: 0 };
-    this.#keys.set(key, queue);
+    const queue = this.#keys.getOrInsertComputed(key, () => ({ turns: new Bulkhead(key, 1, MAX_WAITING), calls: 0 }));
     const late = queue.calls++ === 0 ? null : new AbortController();
     const cancel = late && this.#environment.after(this.#timeoutMs, () => late.abort(this.#tooLate(key)));
     try {

@@ -77,10 +77,7 @@ export class LocalMap {
   }
 
   #index({ shard, lease }: ShardState): void {
-    if (lease === null) return;
-    const shards = this.#shards.get(lease);
-    if (shards === undefined) this.#shards.set(lease, new Set([shard]));
-    else shards.add(shard);
+    if (lease !== null) this.#shards.getOrInsertComputed(lease, () => new Set()).add(shard);
   }
 
   #unindex(owner: ShardState | undefined): void {

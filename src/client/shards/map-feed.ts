@@ -51,8 +51,7 @@ export class MapFeed implements Closable {
   }
 
   static of(context: ClientContext, space: string): MapFeed {
-    let feeds = FEEDS.get(context);
-    if (feeds === undefined) FEEDS.set(context, (feeds = new Map()));
+    const feeds = FEEDS.getOrInsertComputed(context, () => new Map());
     let feed = feeds.get(space);
     if (feed === undefined) {
       if (context.caller.closing !== null) throw context.caller.closing;

@@ -227,7 +227,7 @@ export class Attempt implements KitAttempt {
     if (isPut(written)) return written.text;
     const known = this.snapshot.peek(key);
     const entry = known === undefined && !isUnlikely ? await this.#waitFor(this.snapshot.get(key)) : (known ?? null);
-    if (!this.checks.has(key)) this.checks.set(key, { entry, isOfExistence: true });
+    this.checks.getOrInsert(key, { entry, isOfExistence: true });
     return entry === null ? null : (textOf(entry.value) ?? '');
   }
 
@@ -301,7 +301,7 @@ export class Attempt implements KitAttempt {
         if (key === null) throw invalid(`the prefix ${JSON.stringify(options.prefix)} has a key that is not UTF-8`);
         stored.set(key, entry);
       }
-      for (const key of writes.keys()) if (!stored.has(key)) stored.set(key, null);
+      for (const key of writes.keys()) stored.getOrInsert(key, null);
       for (const [key] of deleted) stored.delete(key);
       const all = [...stored.keys()];
       const page = (writes.size === 0 ? all : all.toSorted((a, b) => (precedes(a, b) ? -1 : 1))).slice(0, limit);

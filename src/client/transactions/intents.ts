@@ -126,9 +126,7 @@ export class Intents<G extends object> {
   #take(intents: Map<string, G>, name: string, group: G): void {
     if (intents.get(name) === group) return;
     intents.set(name, group);
-    const own = this.groups.get(group);
-    if (own === undefined) this.groups.set(group, [[intents, name]]);
-    else own.push([intents, name]);
+    this.groups.getOrInsert(group, []).push([intents, name]);
   }
 }
 

@@ -81,9 +81,7 @@ export class Snapshot {
 
   /** A read that has failed is made again for the next caller, which may have more time. */
   get(key: string): Promise<RawEntry | null> {
-    let entry = this.#gets.get(key);
-    if (entry === undefined) this.#gets.set(key, (entry = this.#get(key)));
-    return entry;
+    return this.#gets.getOrInsertComputed(key, () => this.#get(key));
   }
 
   /**
@@ -91,8 +89,7 @@ export class Snapshot {
    * Rejects with ERR_TOO_LARGE if the page is too large, or without `limit` has too many keys.
    */
   async list(range: ListedRange, limit: number | undefined, deletions: number): Promise<readonly RawEntry[]> {
-    const page = this.#pages.get(range.name) ?? { entries: [], count: null, reading: null };
-    this.#pages.set(range.name, page);
+    const page = this.#pages.getOrInsert(range.name, { entries: [], count: null, reading: null });
     const count = limit === undefined ? MAX_PAGE : limit + deletions;
     for (;;) {
       const { entries } = page;

@@ -36,8 +36,7 @@ export function transact<T>(
   if (caller.closing !== null) throw caller.closing;
   const record = recordOf(scope + records, once);
   const timeoutMs = timeout === undefined ? caller.options.timeoutMs : durationMs('timeout', timeout);
-  const transactor = transactors.get(root) ?? new Transactor(caller);
-  transactors.set(root, transactor);
+  const transactor = transactors.getOrInsertComputed(root, () => new Transactor(caller));
   const inContext = contextOfCaller();
   return transactor.run({ work, scope, record, inContext, timeoutMs, signal }) as Promise<T>;
 }

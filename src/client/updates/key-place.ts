@@ -23,8 +23,7 @@ export function updateKey(
   options: CallOptions & UpdateOptions,
 ): Promise<unknown> {
   const settings = updateSettings(root, change, options);
-  const queues = clientQueues.get(root) ?? new ChangeQueues(root.caller.environment);
-  clientQueues.set(root, queues);
+  const queues = clientQueues.getOrInsertComputed(root, () => new ChangeQueues(root.caller.environment));
   const name = byteKeyOfText(scope) + (typeof given === 'string' ? byteKeyOfText(given) : byteKeyOf(given));
   const key = textOfByteKey(name);
   const place = new KeyPlace(root, key ?? bytesOfByteKey(name), null);

@@ -50,7 +50,7 @@ export async function rowToSave(
 }
 
 function collect(parts: LoadedParts, part: unknown, path: string): LoadedParts {
-  parts.set(path, (parts.get(path) ?? new Map<string, unknown>()).set(JSON.stringify(part), part));
+  parts.getOrInsertComputed(path, () => new Map()).set(JSON.stringify(part), part);
   if (Array.isArray(part)) for (const element of part) collect(parts, element, path + ELEMENT);
   else if (typeof part === 'object' && part !== null && !('toJSON' in part) && !ArrayBuffer.isView(part)) {
     for (const [name, field] of Object.entries(part)) collect(parts, field, pathOf(path, name));

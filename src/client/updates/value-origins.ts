@@ -25,7 +25,7 @@ export function matchElements(
   const byValue = new Map<string, Origin[]>();
   for (const element of [...free].toReversed()) {
     const text = JSON.stringify(element.seen);
-    (byValue.get(text) ?? byValue.set(text, []).get(text)!).push(element);
+    byValue.getOrInsert(text, []).push(element);
   }
   const origins = result.map((element, at) => traced[at] ?? byValue.get(JSON.stringify(element))?.pop());
   for (const each of origins) if (each !== undefined) free.delete(each);
@@ -139,7 +139,7 @@ export function elementsOf({ stored, seen }: Origin): Origin[] {
   const pair = (names: readonly string[]): unknown[] => {
     const byText = new Map<string, unknown[]>();
     for (const [at, text] of [...textsOf(all, names).entries()].toReversed()) {
-      (byText.get(text) ?? byText.set(text, []).get(text)!).push(all[at]);
+      byText.getOrInsert(text, []).push(all[at]);
     }
     return textsOf(seen, names).map((text) => byText.get(text)?.pop());
   };

@@ -45,12 +45,11 @@ export function sendToOwner(
   const url = new URL(/^https?:\/\//iu.test(owner.address) ? owner.address : `http://${owner.address}`);
   const isSecure = url.protocol === 'https:';
   const http = builtin(isSecure ? 'node:https' : 'node:http')!;
-  if (!agents.has(url.protocol)) agents.set(url.protocol, new http.Agent({ keepAlive: true, timeout: IDLE_MS }));
   const options = {
     method: request.method,
     path: request.originalUrl ?? request.url,
     headers,
-    agent: agents.get(url.protocol),
+    agent: agents.getOrInsertComputed(url.protocol, () => new http.Agent({ keepAlive: true, timeout: IDLE_MS })),
     // Otherwise the caller's `Host` would choose the name that the certificate must have.
     servername: /^(?:[\d.]+|\[.*)$/u.test(url.hostname) ? '' : url.hostname,
   };

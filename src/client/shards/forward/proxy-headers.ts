@@ -35,8 +35,7 @@ export function endToEndHeaders({ rawHeaders, headers }: IncomingMessage): Map<s
   for (let at = 0; at < rawHeaders.length; at += 2) {
     const name = rawHeaders[at]!.toLowerCase();
     if (HOP_BY_HOP.has(name) || named.has(name) || name.startsWith(':')) continue;
-    if (!kept.has(name)) kept.set(name, []);
-    kept.get(name)!.push(rawHeaders[at + 1]!);
+    kept.getOrInsert(name, []).push(rawHeaders[at + 1]!);
   }
   return kept;
 }

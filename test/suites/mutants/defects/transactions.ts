@@ -194,7 +194,7 @@ export const transactions = inArea('transactions', [
     name: 'transact-starts-a-run-twice',
     file: ATTEMPT,
     about: 'The commit checks that the id of a run is new.',
-    find: 'if (!this.checks.has(key)) this.checks.set(key, { entry, isOfExistence: true });',
+    find: 'this.checks.getOrInsert(key, { entry, isOfExistence: true });',
     replace: '',
   },
   {
