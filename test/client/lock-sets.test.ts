@@ -185,3 +185,14 @@ test.for([[[]], [['a', null]], [['a', '']], [Array.from({ length: 129 }, (_, at)
     expect(await namesInUse(cluster, client)).toEqual([]);
   },
 );
+
+test('a listener of one lock may close its set while another lock of the set is being lost', async () => {
+  const cluster = await start();
+  const { client } = linkedClient(cluster);
+  const set = await cluster.run(client.lock(['a', 'b'], { ttl: TTL_MS }));
+  const closed: Promise<void>[] = [];
+  set.locks[1]!.signal.addEventListener('abort', () => closed.push(set.locks[0]!.close(), set.close()));
+  cluster.nodes[0]!.crash();
+  await cluster.advance(2 * TTL_MS);
+  expect(await cluster.run(Promise.all(closed))).toHaveLength(2);
+});
