@@ -85,7 +85,7 @@ interface Blocked {
   laterBytes: number;
 }
 
-/** Returns the budget of a member or an agent, also through the wrapper of `guardNode`. */
+/** Returns the budget of a member or an agent, also through a `GuardedNode`. */
 export function budgetOf(node: object): Budget {
   if ('budget' in node) return node.budget as Budget;
   throw new TypeError('this node has no budget');

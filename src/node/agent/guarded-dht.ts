@@ -2,7 +2,7 @@
 import type { CallOptions } from '../../api/calls.ts';
 import type { OwnDht } from '../../api/dht.ts';
 import type { Need } from '../../machine/access/policy.ts';
-import { DHT_NEEDS } from '../api/access/guarded-node.ts';
+import { DHT_NEEDS } from '../api/access/call-rules.ts';
 
 /** `check` rejects if agents lack a permission. */
 export function guardDht(dht: OwnDht, check: (needs: readonly Need[], options: CallOptions) => Promise<void>): OwnDht {

@@ -103,7 +103,7 @@ test('the guarded node allows the calls that a naive model allows', async () => 
   const cluster = await simCluster({ nodes: 1 });
   try {
     const { node } = cluster.node('n1');
-    const guarded = guardNode<KvorumNode>(node);
+    const guarded = guardNode(node);
     const isRefused = async (name: string, given: string): Promise<boolean> => {
       try {
         await cluster.run(runAs({ name: 'caller', tokenId: null }, async () => await CALLS[name]![0](guarded, given)));

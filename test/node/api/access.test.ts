@@ -59,7 +59,7 @@ test('a read that waits for a leader is refused if its token has expired meanwhi
   cluster = await simCluster({ seed: 9 });
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { read: ['orders/'] } } }));
   const { token } = await cluster.run(access('n1').createToken('orders', { ttlMs: 5000 }));
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   cluster.partition(['n1'], ['n2'], ['n3']);
   await cluster.advance(4000);
   const read = runAs(access('n1').authenticate(token), () => node.get('orders/1', { timeoutMs: 60_000 }));
@@ -76,7 +76,7 @@ test('a member that lags behind a revocation creates no join token and changes n
   const other = leader === 'n3' ? 'n2' : 'n3';
   await cluster.run(access(leader).apply({ enforce: true, principals: { root: { roles: ['admin'] } } }));
   const { token, id } = await cluster.run(access(leader).createToken('root'));
-  const node = guardNode<KvorumNode>(cluster.node(other).node);
+  const node = guardNode(cluster.node(other).node);
   const root = access(other).authenticate(token);
   const asRoot = <T>(call: () => Promise<T>): Promise<T> => runAs(root, call);
   const { members } = node;
@@ -106,7 +106,7 @@ test('a member without a leader creates no join token for a caller with an acces
   cluster = await simCluster({ seed: 13 });
   await cluster.run(access('n1').apply({ enforce: true, principals: { root: { roles: ['admin'] } } }));
   const { token } = await cluster.run(access('n1').createToken('root'));
-  const { members } = guardNode<KvorumNode>(cluster.node('n3').node);
+  const { members } = guardNode(cluster.node('n3').node);
   const root = access('n3').authenticate(token);
   cluster.partition(['n3'], ['n1', 'n2']);
   const begun = cluster.now;
@@ -122,7 +122,7 @@ test('a read and a watch end when their permission ends', async () => {
   const policyOf = (prefix: string): object => ({ enforce: true, principals: { orders: { read: [prefix] } } });
   await cluster.run(access('n1').apply(policyOf('orders/')));
   const orders = { name: 'orders', tokenId: null };
-  const node = guardNode<KvorumNode>(cluster.node('n3').node);
+  const node = guardNode(cluster.node('n3').node);
   const watch = await cluster.run(runAs(orders, () => node.watch({ prefix: 'orders/' })));
   await cluster.run(node.put('orders/1', 'a'));
   expect((await cluster.run(watch.next())).value).toMatchObject({ events: [{ type: 'put' }] });
@@ -143,7 +143,7 @@ test('a member that has not received the first policy yet refuses what the polic
   cluster = await simCluster({ seed: 7, network: { delayMs: (_, to) => (to === `${lagging}:1` ? 300 : 1) } });
   lagging = cluster.leader!.name === 'n3' ? 'n2' : 'n3';
   const anonymous = { name: 'anonymous', tokenId: null };
-  const node = guardNode<KvorumNode>(cluster.node(lagging).node);
+  const node = guardNode(cluster.node(lagging).node);
   const asAnonymous = async (call: () => Promise<unknown>): Promise<unknown> => {
     try {
       return await runAs(anonymous, call);
@@ -171,7 +171,7 @@ test('a revoked token cannot renew leases, and renewals of others in the same tu
   cluster = await simCluster({ seed: 8 });
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: {}, stock: {} } }));
   const revoked = await cluster.run(access('n1').createToken('orders'));
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   const orders = access('n1').authenticate(revoked.token);
   const stock = { name: 'stock', tokenId: null };
   const { id: own } = await cluster.run(runAs(orders, () => node.leases.grant()));
@@ -218,7 +218,7 @@ test('a watch ends before its next event when its token has expired', async () =
   cluster = await simCluster({ seed: 9 });
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { read: ['orders/'] } } }));
   const { token } = await cluster.run(access('n1').createToken('orders', { ttlMs: 5000 }));
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   const orders = access('n1').authenticate(token);
   const watch = await cluster.run(runAs(orders, () => node.watch({ prefix: 'orders/' })));
   await cluster.run(node.put('orders/1', 'a'));
@@ -285,7 +285,7 @@ test('the policy is no key for callers: they can neither write, delete, list nor
 
 test('the numbers of all locks and counters need the role monitor', async () => {
   cluster = await simCluster({ seed: 15 });
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   for (const name of ['orders/1', 'stock/1']) {
     await cluster.run(node.counters.add(name));
     await cluster.run(node.locks.acquire(name));
@@ -314,7 +314,7 @@ test('the numbers of all locks and counters need the role monitor', async () => 
 
 test('the role monitor sees names and numbers, but neither values nor owners', async () => {
   cluster = await simCluster({ seed: 16, nodes: 1 });
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   const owner = 'planted';
   await cluster.run(node.counters.add('orders/visits', 7));
   await cluster.run(node.elections.campaign('orders/relay', { value: 'planted', owner }));
@@ -364,7 +364,7 @@ test('the role monitor sees names and numbers, but neither values nor owners', a
 
 test('a made-up cursor lists no folders outside of the permitted range', async () => {
   cluster = await simCluster({ seed: 8 });
-  const node = guardNode<KvorumNode>(cluster.node('n1').node);
+  const node = guardNode(cluster.node('n1').node);
   for (const key of ['invoices/1', 'orders/1', 'orders/2', 'stock/1']) await cluster.run(node.put(key, 'a'));
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { read: ['orders/'] } } }));
   const list = (options: ListOptions): Promise<ListAnswer> =>
@@ -403,8 +403,8 @@ test('a principal can neither renew nor release the locks of others', async () =
   const write = ['shared/'];
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { write }, stock: { write } } }));
   const as = <T>(name: string, call: () => Promise<T>): Promise<T> => cluster.run(runAs({ name, tokenId: null }, call));
-  const { locks } = guardNode<KvorumNode>(cluster.node('n2').node);
-  const { locks: elsewhere } = guardNode<KvorumNode>(cluster.node('n3').node);
+  const { locks } = guardNode(cluster.node('n2').node);
+  const { locks: elsewhere } = guardNode(cluster.node('n3').node);
   const { lease, token } = await as('orders', () => locks.acquire('shared/job'));
   for (const holder of [{ lease }, { token }]) {
     for (const call of ['renew', 'release'] as const) {
@@ -423,8 +423,8 @@ test('a principal can neither sync nor end shard instances of others, and its ow
   const write = ['jobs'];
   await cluster.run(access('n1').apply({ enforce: true, principals: { orders: { write }, stock: { write } } }));
   const as = <T>(name: string, call: () => Promise<T>): Promise<T> => cluster.run(runAs({ name, tokenId: null }, call));
-  const { shards } = guardNode<KvorumNode>(cluster.node('n2').node);
-  const { shards: elsewhere } = guardNode<KvorumNode>(cluster.node('n3').node);
+  const { shards } = guardNode(cluster.node('n2').node);
+  const { shards: elsewhere } = guardNode(cluster.node('n3').node);
   for (const abandon of [true, false]) {
     const { lease } = await as('orders', () => shards.join('jobs', { name: 'a' }));
     const request = { lease, seenVersion: 0 };
@@ -443,7 +443,7 @@ test('a principal can neither sync nor end shard instances of others, and its ow
 test('a removed principal renews no lease, so its lock is free after the TTL', async () => {
   cluster = await simCluster({ seed: 21 });
   const apply = (principals: object, enforce = true) => cluster.run(access('n1').apply({ enforce, principals }));
-  const node = guardNode<KvorumNode>(cluster.node('n2').node);
+  const node = guardNode(cluster.node('n2').node);
   // A caller with a client certificate has no token that could be revoked.
   const asOrders = <T>(call: () => Promise<T>): Promise<T> =>
     cluster.run(runAs({ name: 'orders', tokenId: null }, call));
@@ -476,7 +476,7 @@ test.each([
   const first = await cluster.run(access('n1').createToken('orders'));
   const second = await cluster.run(access('n1').createToken('orders'));
   const as = <T>(name: string, token: string, call: (node: KvorumNode) => Promise<T>): Promise<T> =>
-    cluster.run(runAs(access(name).authenticate(token), () => call(guardNode<KvorumNode>(cluster.node(name).node))));
+    cluster.run(runAs(access(name).authenticate(token), () => call(guardNode(cluster.node(name).node))));
   const { locks } = cluster.node('n1').node;
   const held = await cluster.run(locks.acquire('job', { ttlMs: 60_000 }));
   const { id: lease } = await as('n2', first.token, (node) => node.leases.grant({ ttlMs: 60_000 }));

@@ -30,7 +30,7 @@ test.for(['snapshot', 'checkDisk', 'watch'] as const)(
       await runAs(null, () => access.revoke(token));
       return { close: () => (closed++, opened.close()) };
     };
-    const guarded = guardNode({ access, [call]: openThenRevoke } as unknown as Member);
+    const guarded = guardNode({ access, [call]: openThenRevoke } as unknown as Member) as Member;
     const refused = runAs(access.authenticate(token), (): Promise<unknown> => guarded[call]());
     await expect(refused).rejects.toMatchObject({ code: 'ERR_FORBIDDEN' });
     expect(closed).toBe(1);

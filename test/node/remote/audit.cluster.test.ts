@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../../src/index.ts';
 import { DIRECT_AUDIT, groupAudit, type AuditRule } from '../../../src/node/api/access/audit-rules.ts';
-import { DIRECT_RULES, GROUP_RULES, type CallRule } from '../../../src/node/api/access/guarded-node.ts';
+import { DIRECT_RULES, GROUP_RULES, type CallRule } from '../../../src/node/api/access/call-rules.ts';
 import { createDialer, type Dialer } from '../../../src/node/remote/dialer.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { accessOf } from '../../../src/api/access.ts';

@@ -1,218 +1,180 @@
 /**
- * A node whose calls are checked against the access policy and recorded in the audit log, for HTTP
- * and for remote callers. The table below has a row for each call: the types demand it.
+ * GuardedNode is a node whose calls are checked against the access policy (call-rules.ts) and
+ * recorded in the audit log (audit-rules.ts), for HTTP and for remote callers.
+ *
+ * It fails closed: a caller reaches only the calls that are listed here, and the compiler refuses a
+ * call without a rule. For example, it lacks `dht.host`, which is for the owner of the node.
  */
-import { needKey, needName, needRange, needRole, NEEDS_OF_RENEWAL } from '../../../machine/access/needs.ts';
-import { keyOfService, type Need, type Role } from '../../../machine/access/policy.ts';
-import { bytesToKey, CELL_KEY, prefixEnd, textToKey } from '../../../kv/keys.ts';
-import type { ByteKey } from '../../../kv/types.ts';
-import { accessOf, type NodeAccess } from '../../../api/access.ts';
+import { checksDisk, type DiskCheckSource } from '../../../api/disk-check.ts';
+import { etcdCallsOf, type EtcdCalls } from '../../../api/etcd-calls.ts';
+import { hasFindings, type FindingSource } from '../../../api/findings.ts';
+import { replicaStatusOf, type ReplicaStatus } from '../../../api/replica-status.ts';
+import { takesSnapshots, type SnapshotSource } from '../../../api/snapshot.ts';
+import { budgetOf, type Budget } from '../../../base/budget.ts';
+import { accessOf, agentRulesOf, type AgentRules, type NodeAccess } from '../../../api/access.ts';
 import { auditOf, type AuditTrail } from '../../../api/audit.ts';
 import type { CallOptions } from '../../../api/calls.ts';
-import type { Watch, WatchOptions } from '../../../api/coordination.ts';
-import {
-  buildGroups,
-  GROUPS,
-  makeCall,
-  type AnyCall,
-  type CallGroups,
-  type DirectCall,
-} from '../../../api/call-table.ts';
-import type { Key, KvorumNode, ListOptions } from '../../../api/kvorum-node.ts';
+import type { Watch } from '../../../api/coordination.ts';
+import { buildGroups, GROUPS, makeCall, type AnyCall, type DirectCall } from '../../../api/call-table.ts';
+import type { KvorumNode, Readiness } from '../../../api/kvorum-node.ts';
 import { currentCaller } from '../../platform/caller.ts';
-import { decodeCursor } from '../cursor.ts';
 import type { LazyWatch } from '../watch/long-batch.ts';
 import { ACCESS_AUDIT, DIRECT_AUDIT, groupAudit } from './audit-rules.ts';
 import { audited } from './audited-call.ts';
+import { DIRECT_RULES, GROUP_RULES, needsBy, type CallRule } from './call-rules.ts';
 import { Permission } from './permission.ts';
-
-/** Every principal, a role, or the needs that follow from the arguments. */
-type CheckedRule = 'any' | Role | ((...args: never[]) => readonly Need[]);
-
-/**
- * `open`: never checked, because every answer has it, even a refusal. `command`: checked when the
- * command of the call is proposed, by its content. `byNewest`: checked against the newest policy,
- * because the call creates a credential or has an effect that no replica checks again.
- */
-export type CallRule = 'open' | 'command' | CheckedRule | { readonly byNewest: CheckedRule };
-
-const readName = (name: string): readonly Need[] => [needName('read', name)];
-const writeName = (name: string): readonly Need[] => [needName('write', name)];
-const readKey = (key: Key): readonly Need[] => [needKey('read', byteKey(key))];
-
-const SERVICE_SPACE = 'service/';
-
-/** A copy needs the permission of its original: the providers of a service that of its registry. */
-export const DHT_NEEDS = {
-  get: readName,
-  put: writeName,
-  providers: (name: string): readonly Need[] => {
-    if (typeof name !== 'string' || !name.startsWith(SERVICE_SPACE)) return [];
-    const start = keyOfService(name.slice(SERVICE_SPACE.length));
-    return [needRange('read', start, prefixEnd(start))];
-  },
-};
-
-export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
-  put: 'command',
-  // Every service must be able to verify which cell it calls.
-  get: (key: Key) => (byteKey(key) === CELL_KEY ? [] : readKey(key)),
-  delete: 'command',
-  deleteRange: 'command',
-  list: needsOfList,
-  txn: 'command',
-  // Without writes it is a read, which `EtcdApi` checks.
-  nestedTxn: 'command',
-  leaseGrantAs: 'command',
-  leaseKeys: 'any',
-  // Hashes of two revisions would let a caller guess a value.
-  hashHistory: 'admin',
-  watch: needsOfWatch,
-  compact: 'command',
-  snapshot: 'admin',
-  confirmBackup: 'admin',
-  findings: 'monitor',
-  checkDisk: 'monitor',
-  cluster: 'any',
-  head: 'open',
-  transferLeadership: { byNewest: 'operate' },
-};
-
-export const GROUP_RULES: { readonly [G in keyof CallGroups]: { readonly [M in keyof CallGroups[G]]: CallRule } } = {
-  leases: { grant: 'command', renew: () => NEEDS_OF_RENEWAL, revoke: 'command', get: 'any', list: 'monitor' },
-  locks: {
-    acquire: 'command',
-    renew: writeName,
-    release: 'command',
-    get: readName,
-    list: needsOfNames,
-    break: 'command',
-    breakHolder: 'command',
-  },
-  elections: { campaign: 'command', proclaim: 'command', resign: 'command', get: readName, observe: readName },
-  barriers: { enter: 'command', get: readName },
-  counters: { add: 'command', get: readName, delete: 'command' },
-  members: {
-    add: { byNewest: 'admin' },
-    promote: { byNewest: 'operate' },
-    demote: { byNewest: 'operate' },
-    replace: { byNewest: 'admin' },
-    remove: { byNewest: 'operate' },
-    // Tokens for other roles deliver the secret.
-    createToken: { byNewest: ({ role }: { role?: string } = {}) => needRole(role === 'agent' ? 'operate' : 'admin') },
-    list: 'any',
-    watch: 'any',
-    upgrade: { byNewest: 'operate' },
-  },
-  dht: { ...DHT_NEEDS, lookup: 'any' },
-  shards: {
-    create: 'command',
-    configure: 'command',
-    delete: 'command',
-    list: 'monitor',
-    get: readName,
-    watch: readName,
-    join: 'command',
-    sync: writeName,
-    leave: 'command',
-    move: 'command',
-  },
-  inspect: {
-    stats: 'monitor',
-    events: 'monitor',
-    versions: readKey,
-    revisionAt: 'any',
-    usage: ({ prefix = '' }: { prefix?: Key } = {}) => [rangeOf(prefix, undefined, undefined)],
-    locks: needsOfNames,
-    leases: 'monitor',
-    counters: needsOfNames,
-    shardLoads: readName,
-    shardHistory: readName,
-  },
-};
-
-function byteKey(key: Key): ByteKey {
-  return typeof key === 'string' ? textToKey(key) : bytesToKey(key);
-}
-
-function needsOfList({ prefix, start, end, cursor }: ListOptions = {}): readonly Need[] {
-  if (cursor !== undefined) {
-    const range = decodeCursor(cursor);
-    return [needRange('read', range.start, range.end)];
-  }
-  return [rangeOf(prefix, start, end)];
-}
-
-function needsOfWatch({ key, prefix, start, end }: WatchOptions = {}): readonly Need[] {
-  return key === undefined ? [rangeOf(prefix, start, end ?? undefined)] : readKey(key);
-}
-
-function rangeOf(prefix: Key | undefined, start: Key | undefined, end: Key | undefined): Need {
-  if (prefix !== undefined) {
-    const first = byteKey(prefix);
-    return needRange('read', first, prefixEnd(first));
-  }
-  // An empty end is the same as none.
-  return needRange('read', start === undefined ? '' : byteKey(start), end === undefined ? null : byteKey(end) || null);
-}
-
-/** Names below a prefix, without values. */
-function needsOfNames({ prefix = '' }: { prefix?: string } = {}): readonly Need[] {
-  return prefix === '' ? needRole('monitor') : [rangeOf(prefix, undefined, undefined)];
-}
-
-function needsBy(rule: CheckedRule, args: readonly unknown[]): readonly Need[] {
-  if (rule === 'any') return [];
-  return typeof rule === 'string'
-    ? needRole(rule)
-    : (rule as (...given: readonly unknown[]) => readonly Need[])(...args);
-}
 
 /**
  * Returns the node itself if it has neither an access policy of its own, as an agent, nor an audit
  * log.
  */
-export function guardNode<T extends KvorumNode>(node: T): T {
-  const access = accessOf(node);
-  const audit = auditOf(node);
-  if (access === null && audit === null) return node;
-  const groups = buildGroups(GROUPS, (group, method, { kind }) => {
-    const rule = (GROUP_RULES[group] as Readonly<Record<string, CallRule>>)[method]!;
-    const call = guarded(access, rule, (...args) => makeCall(node, group, method, args), kind === 'streams');
-    return audited(audit, `${group}.${method}`, groupAudit(group, method), call);
-  });
-  const target = node as unknown as Readonly<Record<string, AnyCall>>;
-  const direct = (Object.keys(DIRECT_RULES) as DirectCall[]).map((name): [string, AnyCall] => {
-    const call = guarded(access, DIRECT_RULES[name], (...args) => target[name]!(...args), name === 'cluster');
-    return [name, audited(audit, name, DIRECT_AUDIT[name], call)];
-  });
-  // The DHT has calls for the owner of the node only, which no caller reaches.
-  return withCalls(node, {
-    ...groups,
-    ...Object.fromEntries(direct),
-    ...(access !== null && { access: auditAccess(access, audit) }),
-  });
+export function guardNode(node: KvorumNode): KvorumNode {
+  return accessOf(node) === null && auditOf(node) === null ? node : new GuardedNode(node);
 }
 
+class GuardedNode implements KvorumNode, EtcdCalls {
+  readonly put: KvorumNode['put'];
+  readonly get: KvorumNode['get'];
+  readonly delete: KvorumNode['delete'];
+  readonly deleteRange: KvorumNode['deleteRange'];
+  readonly list: KvorumNode['list'];
+  readonly txn: KvorumNode['txn'];
+  readonly watch: KvorumNode['watch'];
+  readonly compact: KvorumNode['compact'];
+  readonly cluster: KvorumNode['cluster'];
+  readonly head: KvorumNode['head'];
+  readonly transferLeadership: KvorumNode['transferLeadership'];
+  readonly nestedTxn: EtcdCalls['nestedTxn'];
+  readonly leaseGrantAs: EtcdCalls['leaseGrantAs'];
+  readonly leaseKeys: EtcdCalls['leaseKeys'];
+  readonly hashHistory: EtcdCalls['hashHistory'];
+  // Only members have these four calls.
+  readonly snapshot?: SnapshotSource['snapshot'];
+  readonly confirmBackup?: SnapshotSource['confirmBackup'];
+  readonly findings?: FindingSource['findings'];
+  readonly checkDisk?: DiskCheckSource['checkDisk'];
+  // The call table lists the calls of these groups.
+  readonly leases!: KvorumNode['leases'];
+  readonly locks!: KvorumNode['locks'];
+  readonly elections!: KvorumNode['elections'];
+  readonly barriers!: KvorumNode['barriers'];
+  readonly counters!: KvorumNode['counters'];
+  readonly members!: KvorumNode['members'];
+  readonly dht!: KvorumNode['dht'];
+  readonly shards!: KvorumNode['shards'];
+  readonly inspect!: KvorumNode['inspect'];
+  readonly access: NodeAccess | null;
+  readonly audit: AuditTrail | null;
+  readonly #node: KvorumNode;
+
+  constructor(node: KvorumNode) {
+    const [access, audit] = [accessOf(node), auditOf(node)];
+    this.#node = node;
+    this.access = access && auditAccess(access, audit);
+    this.audit = audit;
+    const guard = <Call>(name: DirectCall, call: Call): Call =>
+      audited(
+        audit,
+        name,
+        DIRECT_AUDIT[name],
+        guarded(access, DIRECT_RULES[name], call as AnyCall, name === 'cluster'),
+      ) as Call;
+    this.put = guard('put', (...args) => node.put(...args));
+    this.get = guard('get', (...args) => node.get(...args));
+    this.delete = guard('delete', (...args) => node.delete(...args));
+    this.deleteRange = guard('deleteRange', (...args) => node.deleteRange(...args));
+    this.list = guard('list', (...args) => node.list(...args));
+    this.txn = guard('txn', (...args) => node.txn(...args));
+    this.watch = guard('watch', (...args) => node.watch(...args));
+    this.compact = guard('compact', (...args) => node.compact(...args));
+    this.cluster = guard('cluster', (...args) => node.cluster(...args));
+    this.head = guard('head', (...args) => node.head(...args));
+    this.transferLeadership = guard('transferLeadership', (...args) => node.transferLeadership(...args));
+    this.nestedTxn = guard('nestedTxn', (...args) => etcdCallsOf(node).nestedTxn(...args));
+    this.leaseGrantAs = guard('leaseGrantAs', (...args) => etcdCallsOf(node).leaseGrantAs(...args));
+    this.leaseKeys = guard('leaseKeys', (...args) => etcdCallsOf(node).leaseKeys(...args));
+    this.hashHistory = guard('hashHistory', (...args) => etcdCallsOf(node).hashHistory(...args));
+    if (takesSnapshots(node)) {
+      this.snapshot = guard('snapshot', (...args) => node.snapshot(...args));
+      this.confirmBackup = guard('confirmBackup', (...args) => node.confirmBackup(...args));
+    }
+    if (hasFindings(node)) this.findings = guard('findings', (...args) => node.findings(...args));
+    if (checksDisk(node)) this.checkDisk = guard('checkDisk', (...args) => node.checkDisk(...args));
+    const groups = buildGroups(GROUPS, (group, method, { kind }) => {
+      const rule = (GROUP_RULES[group] as Readonly<Record<string, CallRule>>)[method]!;
+      const call = guarded(access, rule, (...args) => makeCall(node, group, method, args), kind === 'streams');
+      return audited(audit, `${group}.${method}`, groupAudit(group, method), call);
+    });
+    Object.assign(this, groups);
+  }
+
+  // No request reaches the rest as a call. The servers read it, or the owner of the node uses it.
+
+  get name(): KvorumNode['name'] {
+    return this.#node.name;
+  }
+
+  get id(): KvorumNode['id'] {
+    return this.#node.id;
+  }
+
+  get clusterId(): KvorumNode['clusterId'] {
+    return this.#node.clusterId;
+  }
+
+  get address(): KvorumNode['address'] {
+    return this.#node.address;
+  }
+
+  get url(): KvorumNode['url'] {
+    return this.#node.url;
+  }
+
+  get limits(): KvorumNode['limits'] {
+    return this.#node.limits;
+  }
+
+  get registry(): KvorumNode['registry'] {
+    return this.#node.registry;
+  }
+
+  get failed(): KvorumNode['failed'] {
+    return this.#node.failed;
+  }
+
+  get budget(): Budget {
+    return budgetOf(this.#node);
+  }
+
+  get replicaStatus(): ReplicaStatus | null {
+    return replicaStatusOf(this.#node);
+  }
+
+  get agentRules(): AgentRules | null {
+    return agentRulesOf(this.#node);
+  }
+
+  readiness(): Readiness {
+    return this.#node.readiness();
+  }
+
+  close(...args: Parameters<KvorumNode['close']>): Promise<void> {
+    return this.#node.close(...args);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+/** Returns an object that inherits from `access` (pending-access.ts), and audits its calls. */
 function auditAccess(access: NodeAccess, audit: AuditTrail | null): NodeAccess {
   if (audit === null) return access;
   const calls = Object.entries(ACCESS_AUDIT).map(([name, rule]): [string, AnyCall] => [
     name,
     audited(audit, `access.${name}`, rule, access[name as keyof typeof ACCESS_AUDIT] as AnyCall),
   ]);
-  return withCalls(access, Object.fromEntries(calls));
-}
-
-/** Returns `target` with other calls in place of some of its own. */
-function withCalls<T extends object>(target: T, given: object): T {
-  const calls = new Map<string | symbol, unknown>(Object.entries(given));
-  return new Proxy(target, {
-    get: (_, name) => {
-      if (calls.has(name)) return calls.get(name);
-      const value: unknown = Reflect.get(target, name, target);
-      return typeof value === 'function' ? value.bind(target) : value;
-    },
-  });
+  return Object.setPrototypeOf(Object.fromEntries(calls), access) as NodeAccess;
 }
 
 /** `isSync`: the call returns its result or an iterator at once, not a promise. */

@@ -6,7 +6,8 @@ import { runAs } from '../../platform/caller.ts';
 import { accessOf, type Caller } from '../../../api/access.ts';
 import { buildGroups, GROUPS, makeCall, type AnyCall } from '../../../api/call-table.ts';
 import type { KvorumNode } from '../../../api/kvorum-node.ts';
-import { DIRECT_RULES, guardNode } from './guarded-node.ts';
+import { DIRECT_RULES } from './call-rules.ts';
+import { guardNode } from './guarded-node.ts';
 
 /** Throws ERR_INVALID_ARGUMENT for a name that no principal can have, and without a policy. */
 export function restrictNode(node: KvorumNode, name: string): KvorumNode {
