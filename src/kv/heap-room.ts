@@ -219,3 +219,17 @@ export class HeapRoom {
 export const DELETION_MESSAGE =
   'The members have too little free memory to delete so many keys at once. Delete them in parts of up to ' +
   `${SMALL_DELETION_KEYS} keys: \`kvorum del --in-parts\`, or the option \`inParts\` of the client`;
+
+/**
+ * Returns the message of a refusal by the limit of the heap. With the general advice, it is
+ * replicated state. The responding node gives advice that names members.
+ */
+export function heapFullMessage(
+  { heapBytes, heapLimitBytes }: Readonly<Record<string, unknown>>,
+  advice = 'delete keys, or give each member more memory',
+): string {
+  return (
+    `The store is full: it takes ${String(heapBytes)} bytes of memory, and the smallest heap of the members has ` +
+    `room for ${String(heapLimitBytes)}. ${advice.charAt(0).toUpperCase()}${advice.slice(1)}`
+  );
+}

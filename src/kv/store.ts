@@ -22,7 +22,7 @@
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
 import { growthOf, type Writes } from './growth.ts';
-import { DELETION_MESSAGE, SMALL_DELETION_KEYS } from './heap-room.ts';
+import { DELETION_MESSAGE, heapFullMessage, SMALL_DELETION_KEYS } from './heap-room.ts';
 import { MAX_SERVICE_INSTANCES, overfullService } from './instance-limit.ts';
 import { compareKeys, isRegistryKey, keyToBytes } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
@@ -708,10 +708,7 @@ export class KvStore extends StoreReader {
     const { heap } = this;
     const ofQuota = { quotaBytes: this.#retention.quotaBytes, bytes: this.bytes };
     const details = { ...ofQuota, heapLimitBytes: heap.newKeysBytes, heapBytes: heap.liveBytes };
-    const message =
-      `The store is full: it takes ${details.heapBytes} bytes of memory, and the smallest heap of the members has ` +
-      `room for ${details.heapLimitBytes}. Delete keys, or give each member more memory`;
-    return this.#refuse('ERR_QUOTA', message, details);
+    return this.#refuse('ERR_QUOTA', heapFullMessage(details), details);
   }
 
   #serviceFull(prefix: ByteKey): CommandRefusal {

@@ -16,8 +16,8 @@ import { LockTable } from '../lock/lock-table.ts';
 import type { At, Holder, LockKind } from '../lock/types.ts';
 import { ShardTable } from '../shard/shard-table.ts';
 import { isGivenNumber, reusableIdOf } from './first-number.ts';
-import { COUNTERS_FULL, MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
-import { nameInUse } from './refusal-texts.ts';
+import { MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
+import { REFUSAL_TEXTS } from './refusal-texts.ts';
 import type { RecordTable } from './record-table.ts';
 import { ShardCommands } from './shard-commands.ts';
 import { shardRecords } from './shard-tables.ts';
@@ -362,7 +362,7 @@ export class Coordinator {
     const result = this.locks.acquire({ ...operation, lease }, at);
     switch (result.status) {
       case 'mismatch':
-        return this.#refuse('ERR_INVALID_ARGUMENT', nameInUse(name, result.kind, result.limit));
+        return this.#refuse('ERR_INVALID_ARGUMENT', REFUSAL_TEXTS.nameInUse.text(name, result.kind, result.limit));
       case 'held':
         return this.#refuse('ERR_LOCK_HELD', `${name} is held`, {
           ...(kind === 'barrier' ? { entered: this.locks.waiting(name) } : {}),
@@ -481,7 +481,7 @@ export class Coordinator {
 
   add({ name, delta }: OperationOf<'counterAdd'>): CommandResult {
     if (this.#counterRecords.size >= MAX_COUNTERS && !this.counters.has(name)) {
-      return this.#refuse('ERR_OVERLOADED', COUNTERS_FULL);
+      return this.#refuse('ERR_OVERLOADED', REFUSAL_TEXTS.countersFull.text());
     }
     if (!this.counters.has(name) && !this.#kv.heap.hasRoomForBacklog(this.#nameHeapBytes))
       return this.#refuse('ERR_OVERLOADED', NO_MEMORY);

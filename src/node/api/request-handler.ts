@@ -15,6 +15,7 @@ import { NEEDS_LEADER } from '../../api/needs-leader.ts';
 import type { Budget } from '../../base/budget.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
+import { heapFullMessage } from '../../kv/heap-room.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import { finish, type Sliced } from '../../kv/slices.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
@@ -147,20 +148,13 @@ function refused(result: CommandResult & { ok: false }, heapAdvice: HeapAdvice |
     });
   }
   const { code, details } = result;
+  // The state machine cannot name a member: it knows no heaps, and its results are replicated.
   const isHeapFull = heapAdvice !== null && details?.['heapLimitBytes'] !== undefined;
-  const message = isHeapFull ? withAdvice(result.message, heapAdvice()) : result.message;
+  const message = isHeapFull ? heapFullMessage(details, heapAdvice()) : result.message;
   // The results of this session are no longer known.
   const outcome = code === 'ERR_SESSION_EXPIRED' ? 'unknown' : 'none';
   const fields = fieldsOfRefusal(result);
   return new KvorumError(code, message, { outcome, details: { ...readableHolder(details), ...fields, ...replayed } });
-}
-
-/**
- * Replaces the last sentence of a refusal, which is its general advice. The state machine cannot
- * name a member: it knows no heaps, and its results are replicated.
- */
-function withAdvice(message: string, advice: string): string {
-  return `${message.replace(/\. Delete keys[^.]*$/u, '')}. ${advice.charAt(0).toUpperCase()}${advice.slice(1)}`;
 }
 
 function readableHolder(details: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {

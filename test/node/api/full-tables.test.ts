@@ -4,7 +4,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 
 import type { KvorumError } from '../../../src/errors.ts';
 import { problemOf } from '../../../src/http/problem.ts';
-import { COUNTERS_FULL, MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS } from '../../../src/machine/limits.ts';
+import { MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS } from '../../../src/machine/limits.ts';
+import { REFUSAL_TEXTS } from '../../../src/machine/refusal-texts.ts';
 import { Metrics } from '../../../src/node/health/metrics-text.ts';
 import { checkQuota } from '../../../src/node/health/resource-checks.ts';
 import { readVitals } from '../../../src/node/health/vitals.ts';
@@ -40,7 +41,12 @@ test.each([
 
 test('a counter without room fails at its first attempt, and asks for no pause', async () => {
   const { cluster, coordinator } = await begin();
-  const refusal = { ok: false, code: 'ERR_OVERLOADED', revision: 1, message: COUNTERS_FULL } as const;
+  const refusal = {
+    ok: false,
+    code: 'ERR_OVERLOADED',
+    revision: 1,
+    message: REFUSAL_TEXTS.countersFull.text(),
+  } as const;
   const add = vi.spyOn(coordinator, 'add').mockReturnValue(refusal);
   const error = await cluster.run(failure(cluster.client().counter('a').add(1)));
   expect(error).toMatchObject({ code: 'ERR_OVERLOADED', outcome: 'none' });

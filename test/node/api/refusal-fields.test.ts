@@ -1,7 +1,7 @@
 /** A node gives the refusals of its state machine fields, and stores them as all releases do. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { fieldsOfRefusal, nameInUse, otherShardCount } from '../../../src/machine/refusal-texts.ts';
+import { fieldsOfRefusal, REFUSAL_TEXTS } from '../../../src/machine/refusal-texts.ts';
 import type { Replica } from '../../../src/node/replica/replica.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { failure } from '../../client/fake-time.ts';
@@ -34,7 +34,13 @@ test('the results that replicas store keep their messages, and get no details', 
 
 test('a name that looks like another refusal does not change the fields', () => {
   const fieldsOf = (message: string): object => fieldsOfRefusal({ ...REFUSAL, message });
-  expect(fieldsOf(nameInUse(nameInUse('a', 'semaphore', 3), 'lock', 1))).toEqual({});
-  expect(fieldsOf(nameInUse(otherShardCount('a', 16, 64), 'semaphore', 3))).toEqual({ permits: 3 });
-  expect(fieldsOf(otherShardCount(otherShardCount('a', 16, 64), 256, 64))).toEqual({ shards: 256 });
+  expect(fieldsOf(REFUSAL_TEXTS.nameInUse.text(REFUSAL_TEXTS.nameInUse.text('a', 'semaphore', 3), 'lock', 1))).toEqual(
+    {},
+  );
+  expect(
+    fieldsOf(REFUSAL_TEXTS.nameInUse.text(REFUSAL_TEXTS.otherShardCount.text('a', 16, 64), 'semaphore', 3)),
+  ).toEqual({ permits: 3 });
+  expect(
+    fieldsOf(REFUSAL_TEXTS.otherShardCount.text(REFUSAL_TEXTS.otherShardCount.text('a', 16, 64), 256, 64)),
+  ).toEqual({ shards: 256 });
 });
