@@ -8,11 +8,11 @@ import { KvorumError, messageOf } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { parseMembers } from '../machine/members.ts';
 import { GROUP, type NodeId } from '../raft/types.ts';
+import { checkTimeout } from './api/argument-checks.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
 import { flushApplied, handOver, reportEarlyStop, sayGoodbye, until, withDisk } from './shutdown.ts';
 import { PeerRuntime } from './peers/peer-runtime.ts';
-import { checkTimeout } from './api/request-handler.ts';
 import type {
   Barriers,
   Counters,

@@ -8,7 +8,7 @@ import type { NodeId } from '../../raft/types.ts';
 import type { AgentRules } from '../../api/access.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { forbidden } from '../api/access/access-gate.ts';
-import { checkTimeout } from '../api/request-handler.ts';
+import { checkTimeout } from '../api/argument-checks.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { CLOCK_TOLERANCE_MS } from '../platform/clock-watch.ts';
 import { AGENTS, type Briefing } from '../remote/briefing.ts';

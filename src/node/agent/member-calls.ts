@@ -11,7 +11,7 @@ import type { StateOptions } from '../../api/calls.ts';
 import type { NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { isReadOnly } from '../../kv/nested/check.ts';
-import { checkMs, checkTimeout } from '../api/request-handler.ts';
+import { checkMs, checkTimeout } from '../api/argument-checks.ts';
 import { pendingCalls, type PendingCall } from '../api/pending-api.ts';
 import type { Members } from '../../api/members.ts';
 import { answerBytesOf } from '../replica/pacing/command-cost.ts';

@@ -2,8 +2,8 @@
 import { MAX_HELD_MS, maxLeaseHeldMs } from '../../api/call-timing.ts';
 import type { MutationOptions } from '../../api/calls.ts';
 import type { RaceTiming } from '../../base/race.ts';
+import { checkTimeout } from '../api/argument-checks.ts';
 import type { PendingCall } from '../api/pending-api.ts';
-import { checkTimeout } from '../api/request-handler.ts';
 
 /** Options that decide how long an agent waits for a call, and whether it may repeat the call. */
 export interface ForwardedOptions extends MutationOptions {

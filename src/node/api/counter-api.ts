@@ -1,7 +1,9 @@
 /** Calls for counters. */
-import { checkCount, checkName, typed, written, type RequestHandler } from './request-handler.ts';
 import type { CounterAnswer, Counters, MutationOptions, Written } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
+import { checkCount, checkName } from './argument-checks.ts';
+import { typed, written } from './command-results.ts';
+import type { RequestHandler } from './request-handler.ts';
 
 export class CounterApi implements Counters {
   readonly #calls: RequestHandler;

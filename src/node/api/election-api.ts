@@ -4,16 +4,9 @@
  */
 import { MAX_PARTIES } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
+import { checkCount, checkName, checkText, decodeOwner } from './argument-checks.ts';
+import { typed, written } from './command-results.ts';
 import type { LockAcquirer } from './lock-acquirer.ts';
-import {
-  checkCount,
-  checkName,
-  checkText,
-  decodeOwner,
-  typed,
-  written,
-  type RequestHandler,
-} from './request-handler.ts';
 import type {
   AcquireOptions,
   Barriers,
@@ -28,6 +21,7 @@ import { lost } from './lock-api.ts';
 import type { LockWaits } from './lock-waits.ts';
 import { Observation } from './observation.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
+import type { RequestHandler } from './request-handler.ts';
 
 export class ElectionApi implements Elections {
   readonly #calls: RequestHandler;

@@ -5,8 +5,9 @@ import type { MemberPart } from '../types/member-part.ts';
 import { AccessApi } from './access/access-api.ts';
 import { AccessGate } from './access/access-gate.ts';
 import { InitialPolicy } from './access/initial-policy.ts';
+import { checkCount } from './argument-checks.ts';
+import { typed, written, type HeapAdvice } from './command-results.ts';
 import { LockAcquirer } from './lock-acquirer.ts';
-import { RequestHandler, checkCount, typed, written, type CallTimer, type HeapAdvice } from './request-handler.ts';
 import type {
   Coordination,
   MutationOptions,
@@ -22,6 +23,7 @@ import type { Environment } from '../platform/env.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
+import { RequestHandler, type CallTimer } from './request-handler.ts';
 import type { WaiterPermissions } from './waiter-permissions.ts';
 import { KvApi } from './kv-api.ts';
 import { LeaseExpirer } from './lease-expirer.ts';

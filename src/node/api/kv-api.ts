@@ -7,15 +7,8 @@ import { checkCursorRange, type NamedBounds } from '../../base/list-cursor.ts';
 import { invalid } from '../../errors.ts';
 import { atOnce } from '../../kv/slices.ts';
 import type { KeyRange } from '../../kv/types.ts';
-import {
-  checkLeaseId,
-  prefixBounds,
-  typed,
-  unexpected,
-  written,
-  type RequestHandler,
-  type Done,
-} from './request-handler.ts';
+import { checkLeaseId } from './argument-checks.ts';
+import { typed, unexpected, written, type Done } from './command-results.ts';
 import { decodeCursor, encodeCursor, type Cursor } from './cursor.ts';
 import { deletableRanges, writableKey } from '../../api/reserved-keys.ts';
 import type {
@@ -31,6 +24,8 @@ import type {
   Value,
   WriteOptions,
 } from '../../api/kvorum-node.ts';
+import { prefixBounds } from './key-checks.ts';
+import type { RequestHandler } from './request-handler.ts';
 
 /**
  * Limit on the bytes of keys and values in one answer: a thousand values of the largest size would
@@ -49,8 +44,11 @@ export class KvApi {
     const result = await this.#calls.propose(
       {
         type: 'put',
-        key: writableKey(this.#calls.key(key), options.condition?.type === 'absent' && options.lease === undefined),
-        value: this.#calls.value(value),
+        key: writableKey(
+          this.#calls.keys.key(key),
+          options.condition?.type === 'absent' && options.lease === undefined,
+        ),
+        value: this.#calls.keys.value(value),
         contentType: options.contentType ?? null,
         lease: options.lease === undefined ? null : checkLeaseId(options.lease),
         prev: options.prev ?? false,
@@ -68,7 +66,7 @@ export class KvApi {
     const result = await this.#calls.propose(
       {
         type: 'delete',
-        key: writableKey(this.#calls.key(key), options.condition?.type === 'modRevision' && options.prev === true),
+        key: writableKey(this.#calls.keys.key(key), options.condition?.type === 'modRevision' && options.prev === true),
         prev: options.prev ?? false,
         condition: options.condition ?? null,
       },
@@ -81,7 +79,7 @@ export class KvApi {
     range: { prefix: Key } | { start: Key; end: Key | null } | { all: true },
     options: MutationOptions = {},
   ): Promise<DeleteAnswer> {
-    const ranges = deletableRanges(this.#calls.deletedSpan('all' in range ? { prefix: '' } : range));
+    const ranges = deletableRanges(this.#calls.keys.deletedSpan('all' in range ? { prefix: '' } : range));
     if (ranges.length === 1) {
       return deleteAnswer(await this.#calls.propose({ type: 'deleteRange', ...ranges[0]! }, options));
     }
@@ -93,7 +91,7 @@ export class KvApi {
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<GetAnswer> {
-    const byteKey = this.#calls.key(key);
+    const byteKey = this.#calls.keys.key(key);
     checkRevision(options.revision);
     const { revision } = options;
     return await this.#calls.read(
@@ -143,13 +141,13 @@ export class KvApi {
   }
 
   async #folders(options: ListOptions, given: Key, limit: number, cursor: Cursor | null): Promise<ListAnswer> {
-    const delimiter = this.#calls.bound(given);
+    const delimiter = this.#calls.keys.bound(given);
     if (delimiter === '') throw invalid('delimiter must have at least one byte');
     const { countOnly = false, keysOnly = false, revision: past, sizes = false, start, end } = options;
     if (past !== undefined || start !== undefined || end !== undefined || countOnly) {
       throw invalid('delimiter cannot be combined with revision, start, end or countOnly');
     }
-    const named = this.#calls.bound(options.prefix ?? '');
+    const named = this.#calls.keys.bound(options.prefix ?? '');
     const prefix = cursor?.start ?? named;
     // The count and the folders cover the whole prefix, and not only the keys after the cursor.
     const fits = prefix.startsWith(named) && cursor?.after.startsWith(prefix) === true;
@@ -169,7 +167,7 @@ export class KvApi {
   }
 
   #named({ prefix, start, end }: ListOptions): NamedBounds {
-    const bound = (given: Key | undefined): string => this.#calls.bound(given ?? '');
+    const bound = (given: Key | undefined): string => this.#calls.keys.bound(given ?? '');
     return { prefix: bound(prefix), start: bound(start), end: bound(end) };
   }
 
@@ -178,10 +176,10 @@ export class KvApi {
     if (prefix !== undefined && (start !== undefined || end !== undefined)) {
       throw invalid('prefix cannot be combined with start or end');
     }
-    if (prefix !== undefined) return prefixBounds(this.#calls.bound(prefix));
+    if (prefix !== undefined) return prefixBounds(this.#calls.keys.bound(prefix));
     return {
-      start: start === undefined ? '' : this.#calls.bound(start),
-      end: this.#calls.end(end),
+      start: start === undefined ? '' : this.#calls.keys.bound(start),
+      end: this.#calls.keys.end(end),
     };
   }
 }

@@ -12,21 +12,14 @@ import { MAX_LEASES } from '../../machine/limits.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Operation } from '../../machine/types.ts';
 import { currentCaller } from '../platform/caller.ts';
-import {
-  checkLeaseId,
-  checkTimeout,
-  checkTtl,
-  decodeOwner,
-  encodeOwner,
-  typed,
-  written,
-  type RequestHandler,
-} from './request-handler.ts';
 import type { GrantOptions, LeaseAnswer, LeaseInfo, Leases, MutationOptions, Written } from '../../api/coordination.ts';
 import { VisibleDetails } from './access/visible-details.ts';
+import { checkLeaseId, checkTimeout, checkTtl, decodeOwner, encodeOwner } from './argument-checks.ts';
+import { typed, written } from './command-results.ts';
 import type { Lessor } from './lessor.ts';
 import type { Renewals } from './renewals.ts';
 import type { StateOptions } from '../../api/calls.ts';
+import type { RequestHandler } from './request-handler.ts';
 import { TtlLeases } from './ttl-leases.ts';
 
 /**

@@ -12,6 +12,7 @@ import { invalid, KvorumError } from '../../errors.ts';
 import type { LockKind, LockMode } from '../../lock/types.ts';
 import type { Once, Operation } from '../../machine/types.ts';
 import { runAs } from '../platform/caller.ts';
+import type { AcquireOptions, LockAnswer } from '../../api/coordination.ts';
 import {
   checkLeaseId,
   checkMs,
@@ -20,11 +21,9 @@ import {
   checkTtl,
   decodeOwner,
   encodeOwner,
-  typed,
-  type RequestHandler,
-  type Done,
-} from './request-handler.ts';
-import type { AcquireOptions, LockAnswer } from '../../api/coordination.ts';
+} from './argument-checks.ts';
+import { typed, type Done } from './command-results.ts';
+import type { RequestHandler } from './request-handler.ts';
 import { WaiterPermissions } from './waiter-permissions.ts';
 import type { WaitResult, LockWaits } from './lock-waits.ts';
 import type { Renewals } from './renewals.ts';
@@ -48,8 +47,8 @@ const MAX_REPLAYS = 32;
 /** Limits the remembered releases. A follower lags by a few entries. */
 const MAX_RELEASES = 1024;
 
-/** Says whose a grant is if the caller leaves. */
-interface Claim {
+/** Facts of a request that decide what happens to its grant if the caller leaves. */
+interface RequestTerms {
   /** The lease is created for this call. */
   readonly own: boolean;
   /** The request has a number or the caller's lease, so a repetition gets the same token. */
@@ -104,18 +103,18 @@ export class LockAcquirer {
     }
     let { once } = options;
     for (let replays = 1; ; replays++) {
-      const claim = { own, isRepeatable: !own || once !== undefined };
+      const terms = { own, isRepeatable: !own || once !== undefined };
       const leftMs = Math.max(0, deadline - env.now());
       const proposed = this.#calls.propose(operation, { timeoutMs: Math.min(timeoutMs, leftMs), once });
       const result = typed(
         await this.#unlessAborted(proposed, signal, (done) =>
-          keepPlace ? Promise.resolve() : this.#undo(name, wanted, claim, done),
+          keepPlace ? Promise.resolve() : this.#undo(name, wanted, terms, done),
         ),
         'lock',
       );
       if (result.token !== null) return answer(name, result, result.token);
       const left = keepPlace ? null : wanted.kind;
-      const decision = await this.#wait(name, left, result, waitsUntil - env.now(), claim, signal);
+      const decision = await this.#wait(name, left, result, waitsUntil - env.now(), terms, signal);
       if (decision.type === 'granted') {
         // The answer may get lost, and the state has no trace of a barrier that has opened.
         if (wanted.kind === 'barrier') this.#waits.remember(name, result.waitId, decision);
@@ -174,10 +173,10 @@ export class LockAcquirer {
     kind: LockKind | null,
     queued: LockResult,
     waitMs: number,
-    claim: Claim,
+    terms: RequestTerms,
     signal: AbortSignal | undefined,
   ): Promise<WaitResult | { readonly type: 'waited' }> {
-    const decision = await this.#waitForDecision(name, queued, waitMs, claim.own, signal);
+    const decision = await this.#waitForDecision(name, queued, waitMs, terms.own, signal);
     if (decision !== null) return decision;
     if (kind === null) {
       // A barrier keeps no holders. Its retries are replayed, so no member would learn of them.
@@ -188,7 +187,7 @@ export class LockAcquirer {
     }
     const cancelled = this.#cancel(name, queued);
     if (signal?.aborted === true) {
-      cancelled.then((token) => this.#giveUp(name, token, claim, kind)).catch(this.#abandoned);
+      cancelled.then((token) => this.#giveUp(name, token, terms, kind)).catch(this.#abandoned);
       signal.throwIfAborted();
     }
     const token = await cancelled;
@@ -197,7 +196,7 @@ export class LockAcquirer {
     // A barrier keeps no holders, so the result of the cancellation does not show whether the
     // barrier opened before. After the read, this node has applied that grant.
     await this.#calls.confirm({});
-    return this.#waits.unclaimedGrant(name, queued.waitId) ?? { type: 'waited' };
+    return this.#waits.rememberedGrant(name, queued.waitId) ?? { type: 'waited' };
   }
 
   /** Resolves with null if the time is over or the caller aborts before the decision. */
@@ -249,17 +248,17 @@ export class LockAcquirer {
   }
 
   /** Takes back a request whose caller aborted before the result arrived. */
-  async #undo(name: string, { kind }: LockRequest, claim: Claim, done: Done): Promise<void> {
+  async #undo(name: string, { kind }: LockRequest, terms: RequestTerms, done: Done): Promise<void> {
     const result = typed(done, 'lock');
-    if (result.token === null) await this.#giveUp(name, await this.#cancel(name, result), claim, kind);
-    else await this.#giveUp(name, result.token, claim, kind);
+    if (result.token === null) await this.#giveUp(name, await this.#cancel(name, result), terms, kind);
+    else await this.#giveUp(name, result.token, terms, kind);
   }
 
   /**
    * Releases a lock of which its caller can never learn. If the request can be repeated, the lock
    * stays: another node may already have given the same token to the caller.
    */
-  async #giveUp(name: string, token: number | null, { isRepeatable }: Claim, kind: LockKind): Promise<void> {
+  async #giveUp(name: string, token: number | null, { isRepeatable }: RequestTerms, kind: LockKind): Promise<void> {
     if (token === null || isRepeatable) return;
     await this.#release(name, kind, token);
   }

@@ -4,19 +4,10 @@ import { invalid, KvorumError } from '../../errors.ts';
 import type { Holder, HolderRef } from '../../lock/types.ts';
 import { runAs } from '../platform/caller.ts';
 import { VisibleDetails } from './access/visible-details.ts';
+import { checkCount, checkLeaseId, checkMs, checkName, checkTimeout, decodeOwner } from './argument-checks.ts';
+import { typed, written } from './command-results.ts';
 import { principalOfLease } from './lease-api.ts';
 import type { LockAcquirer } from './lock-acquirer.ts';
-import {
-  checkCount,
-  checkLeaseId,
-  checkMs,
-  checkName,
-  checkTimeout,
-  decodeOwner,
-  typed,
-  written,
-  type RequestHandler,
-} from './request-handler.ts';
 import type {
   HolderOf,
   LockAnswer,
@@ -28,6 +19,7 @@ import type {
 } from '../../api/coordination.ts';
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
+import type { RequestHandler } from './request-handler.ts';
 
 /**
  * A renewal waits for its read for this part of the TTL or of its time-out. Asking the leader takes

@@ -20,7 +20,7 @@ export type WaitResult =
  * Limit on decisions without a waiting call. An entry can be applied before the answer with its
  * wait id arrives at this class.
  */
-const MAX_UNCLAIMED = 10_000;
+const MAX_REMEMBERED = 10_000;
 
 interface Wait {
   readonly name: string;
@@ -32,7 +32,7 @@ interface Wait {
 export class LockWaits {
   readonly #waits = new Map<string, Wait>();
   #closed = false;
-  readonly #unclaimed = new Map<string, WaitResult>();
+  readonly #remembered = new Map<string, WaitResult>();
   readonly #observers = new Map<string, Set<() => void>>();
 
   get size(): number {
@@ -98,13 +98,13 @@ export class LockWaits {
 
   /** Keeps a decision for a call that comes later. */
   remember(name: string, waitId: number, decision: WaitResult): void {
-    this.#unclaimed.set(idOf(name, waitId), decision);
-    if (this.#unclaimed.size > MAX_UNCLAIMED) this.#unclaimed.delete(this.#unclaimed.keys().next().value as string);
+    this.#remembered.set(idOf(name, waitId), decision);
+    if (this.#remembered.size > MAX_REMEMBERED) this.#remembered.delete(this.#remembered.keys().next().value as string);
   }
 
   /** Grant that was applied here while no call waited for it; null for none. */
-  unclaimedGrant(name: string, waitId: number): WaitResult | null {
-    const decision = this.#unclaimed.get(idOf(name, waitId));
+  rememberedGrant(name: string, waitId: number): WaitResult | null {
+    const decision = this.#remembered.get(idOf(name, waitId));
     return decision?.type === 'granted' ? decision : null;
   }
 
@@ -116,7 +116,7 @@ export class LockWaits {
     // The answer with the wait id can arrive while the node closes. Nothing would end that wait
     // later.
     if (this.#closed) return { type: 'closed' };
-    return this.#unclaimed.get(idOf(name, waitId)) ?? decisionOf(locks, name, waitId);
+    return this.#remembered.get(idOf(name, waitId)) ?? decisionOf(locks, name, waitId);
   }
 
   /** Ends all waits of this node, and those that come later. */
@@ -138,7 +138,7 @@ export class LockWaits {
    * while this node catches up, so a wait may be missing only because the snapshot is older.
    */
   stateReplaced(locks: LockTable, appliedNumber: number): void {
-    this.#unclaimed.clear();
+    this.#remembered.clear();
     for (const { name, waitId } of this.#waits.values()) {
       const decision = decisionOf(locks, name, waitId);
       if (decision === null || (decision.type === 'gone' && waitId > appliedNumber)) continue;

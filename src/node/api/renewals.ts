@@ -13,8 +13,9 @@
  */
 import { maxLeaseHeldMs } from '../../api/call-timing.ts';
 import { Lookahead } from '../../machine/lookahead.ts';
+import { typed } from './command-results.ts';
 import type { Lessor } from './lessor.ts';
-import { typed, type RequestHandler } from './request-handler.ts';
+import type { RequestHandler } from './request-handler.ts';
 import { TurnBatch } from './turn-batch.ts';
 
 const MAX_BATCH = 4096;

@@ -1,31 +1,15 @@
-/**
- * Common part of all calls of a node: validates arguments, proposes a command or confirms a read,
- * and maps the result.
- */
-import {
-  DEFAULT_TIMEOUT_MS,
-  DEFAULT_TTL_MS,
-  MAX_NAME_BYTES,
-  MAX_TEXT_BYTES,
-  MAX_TIMEOUT_MS,
-  MAX_TTL_MS,
-  MIN_TTL_MS,
-} from '../../api/limits.ts';
+/** RequestHandler takes a call to the replica: it proposes a command, or confirms a read. */
 import { NEEDS_LEADER } from '../../api/needs-leader.ts';
 import type { Budget } from '../../base/budget.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
-import { heapFullMessage } from '../../kv/heap-room.ts';
-import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import { finish, type Sliced } from '../../kv/slices.ts';
-import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import { needsOf, needsOfGrant, needsOfLease } from '../../machine/access/needs.ts';
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
 import { encodeProposal, featureLevelOf, featureNameOf, isKeepAlive } from '../../machine/command.ts';
 import { featureLevelMessage } from '../../machine/feature-level.ts';
-import { fieldsOfRefusal } from '../../machine/refusal-texts.ts';
 import type { Machine } from '../../machine/machine.ts';
-import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
+import type { Command, Once, Operation } from '../../machine/types.ts';
 import { GROUP } from '../../raft/types.ts';
 import { currentCaller, runAs } from '../platform/caller.ts';
 import { currentSpan } from '../platform/current-span.ts';
@@ -34,13 +18,10 @@ import type { AccessGate } from './access/access-gate.ts';
 import { costOfCommand, isLight } from '../replica/pacing/command-cost.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { Caller } from '../../api/access.ts';
-import type { CallOptions, Key, Limits, ReadOptions, Value } from '../../api/kvorum-node.ts';
-
-const MAX_ONCE_KEY = 255;
-
-const encoder = new TextEncoder();
-
-export type Done = CommandResult & { ok: true };
+import type { CallOptions, Limits, ReadOptions } from '../../api/kvorum-node.ts';
+import { checkOnce, checkTimeout } from './argument-checks.ts';
+import { refused, unexpected, type Done, type HeapAdvice } from './command-results.ts';
+import { KeyChecks } from './key-checks.ts';
 
 /** Option of the servers: see `Proposal.isAbandoned`. It costs less than a signal. */
 export const IS_ABANDONED = Symbol('kvorum.isAbandoned');
@@ -49,119 +30,6 @@ export type ProposeOptions = CallOptions & {
   readonly once?: Once | string | undefined;
   readonly [IS_ABANDONED]?: () => boolean;
 };
-
-export function unexpected(): KvorumError {
-  return new KvorumError('ERR_INTERNAL', 'unexpected result type from the state machine', { outcome: 'unknown' });
-}
-
-export function checkTimeout(timeoutMs: number | undefined): number {
-  return checkMs('timeoutMs', timeoutMs, 0, MAX_TIMEOUT_MS, DEFAULT_TIMEOUT_MS);
-}
-
-/** Returns a number of milliseconds within bounds, or the default. */
-export function checkMs(name: string, given: number | undefined, least: number, most: number, preset: number): number {
-  if (given === undefined) return preset;
-  if (typeof given !== 'number' || !(given >= least && given <= most)) {
-    throw invalid(`${name} must be a number from ${least} to ${most}, not ${String(given)}`);
-  }
-  return given;
-}
-
-export function checkTtl(ttlMs: number | undefined): number {
-  return Math.round(checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS));
-}
-
-export function checkLeaseId(lease: string): string {
-  if (typeof lease === 'string' && /^[0-9]{1,20}$/.test(lease)) return lease;
-  throw invalid(`lease must be a decimal id, not ${JSON.stringify(lease)}`);
-}
-
-/** Checks the name of a lock, an election, a counter and so on. */
-export function checkName(name: string): string {
-  if (typeof name !== 'string' || name.length === 0) throw invalid('a name is a text of at least one character');
-  if (!name.isWellFormed() || name.includes('\0')) throw invalid('a name is well-formed Unicode without NUL');
-  const bytes = Buffer.byteLength(name);
-  if (bytes > MAX_NAME_BYTES) throw invalid(`the name has ${bytes} bytes, ${MAX_NAME_BYTES} are allowed`);
-  return name;
-}
-
-export function checkCount(name: string, value: number, least = 0, most = Number.MAX_SAFE_INTEGER): number {
-  if (Number.isSafeInteger(value) && value >= least && value <= most) return value;
-  throw invalid(`${name} must be a whole number from ${least} to ${most}, not ${String(value)}`);
-}
-
-/** Returns an owner description as JSON text, null for none. */
-export function encodeOwner(owner: unknown): string | null {
-  if (owner === undefined || owner === null) return null;
-  let text: string | undefined;
-  try {
-    text = JSON.stringify(owner) as string | undefined;
-  } catch (error) {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', 'owner must be JSON', { cause: error });
-  }
-  if (text === undefined) throw invalid('owner must be JSON');
-  return checkText('owner', text);
-}
-
-/**
- * Parses text from `encodeOwner`. Text that is not JSON is returned as it is: another
- * implementation may have proposed it.
- */
-export function decodeOwner(owner: unknown): unknown {
-  if (typeof owner !== 'string') return null;
-  try {
-    return JSON.parse(owner) as unknown;
-  } catch {
-    return owner;
-  }
-}
-
-export function checkText(name: string, text: string): string {
-  if (typeof text !== 'string' || !text.isWellFormed()) throw invalid(`${name} must be text`);
-  const bytes = Buffer.byteLength(text);
-  if (bytes > MAX_TEXT_BYTES) throw invalid(`${name} has ${bytes} bytes, ${MAX_TEXT_BYTES} are allowed`);
-  return text;
-}
-
-function checkOnce(once: Once | string): Once {
-  if (typeof once !== 'object' || once === null) return checkOnce({ key: once });
-  if ('key' in once) {
-    const { key } = once;
-    if (typeof key === 'string' && key.length > 0 && key.length <= MAX_ONCE_KEY && key.isWellFormed()) return { key };
-    throw invalid(`a key to do something once is 1 to ${MAX_ONCE_KEY} characters`);
-  }
-  const { session, sequence, lowestUnanswered } = once;
-  checkCount('sequence', sequence, 1);
-  checkCount('lowestUnanswered', lowestUnanswered, 0, sequence);
-  return { session: checkLeaseId(session), sequence, lowestUnanswered };
-}
-
-/** Returns the remedies for a store that fills the memory. */
-export type HeapAdvice = () => string;
-
-/** Error for a command that had no effect. */
-function refused(result: CommandResult & { ok: false }, heapAdvice: HeapAdvice | null): KvorumError {
-  const replayed = result.replayed === true ? { replayed: true } : {};
-  if (!('message' in result)) {
-    return new KvorumError(result.code, 'the condition does not hold', {
-      details: { current: result.current, revision: result.revision, ...replayed },
-    });
-  }
-  const { code, details } = result;
-  // The state machine cannot name a member: it knows no heaps, and its results are replicated.
-  const isHeapFull = heapAdvice !== null && details?.['heapLimitBytes'] !== undefined;
-  const message = isHeapFull ? heapFullMessage(details, heapAdvice()) : result.message;
-  // The results of this session are no longer known.
-  const outcome = code === 'ERR_SESSION_EXPIRED' ? 'unknown' : 'none';
-  const fields = fieldsOfRefusal(result);
-  return new KvorumError(code, message, { outcome, details: { ...readableHolder(details), ...fields, ...replayed } });
-}
-
-function readableHolder(details: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {
-  const holder = details['holder'] as { owner?: unknown } | null | undefined;
-  if (holder === undefined || holder === null) return details;
-  return { ...details, holder: { ...holder, owner: decodeOwner(holder.owner) } };
-}
 
 /** Caller of a command, and the revision of the access policy that allowed it. */
 type CommandAuthor = Pick<Command, 'principal' | 'authRevision'>;
@@ -178,8 +46,8 @@ export type StreamEnd = () => KvorumError | null;
 
 export class RequestHandler {
   readonly env: Environment;
+  readonly keys: KeyChecks;
   readonly #replica: Replica;
-  readonly #limits: Limits;
   readonly #timer: CallTimer | null;
   readonly #gate: AccessGate | null;
   readonly #heapAdvice: HeapAdvice | null;
@@ -199,7 +67,7 @@ export class RequestHandler {
     this.#gate = gate;
     this.#replica = replica;
     this.env = env;
-    this.#limits = limits;
+    this.keys = new KeyChecks(limits);
     this.#timer = timer;
   }
 
@@ -428,80 +296,4 @@ export class RequestHandler {
       );
     });
   }
-
-  key(key: Key): ByteKey {
-    const byteKey = this.#limited(key, 0);
-    if (byteKey.length === 0) throw new KvorumError('ERR_BAD_KEY', 'a key has at least one byte');
-    return byteKey;
-  }
-
-  /** Converts an end of a range. It may be empty, or the longest key and one byte to pass that. */
-  bound(key: Key): ByteKey {
-    return this.#limited(key, 1);
-  }
-
-  #limited(key: Key, extraBytes: number): ByteKey {
-    if (typeof key !== 'string' && !(key instanceof Uint8Array))
-      throw new KvorumError('ERR_BAD_KEY', 'a key is a string or bytes');
-    return this.checkLength(typeof key === 'string' ? textToKey(key) : bytesToKey(key), extraBytes);
-  }
-
-  /** Returns the key. Throws ERR_TOO_LARGE if it exceeds the limit by more than `extraBytes`. */
-  checkLength(byteKey: ByteKey, extraBytes: number): ByteKey {
-    const { maxKeyBytes } = this.#limits;
-    if (byteKey.length > maxKeyBytes + extraBytes) {
-      throw new KvorumError('ERR_TOO_LARGE', `the key has ${byteKey.length} bytes, ${maxKeyBytes} are allowed`, {
-        details: { limit: maxKeyBytes },
-      });
-    }
-    return byteKey;
-  }
-
-  span(span: { readonly prefix: Key } | { readonly start: Key; readonly end: Key | null }): KeyRange {
-    if ('prefix' in span) return prefixBounds(this.bound(span.prefix));
-    return { start: this.bound(span.start), end: span.end === null ? null : this.bound(span.end) || null };
-  }
-
-  /** Converts the optional end of a range. An empty end is the same as none. */
-  end(given: Key | null | undefined): ByteKey | null {
-    return given === null || given === undefined ? null : this.bound(given) || null;
-  }
-
-  /** Like `span`, but refuses an empty end: an empty variable must not delete all further keys. */
-  deletedSpan(span: Parameters<RequestHandler['span']>[0]): KeyRange {
-    if ('end' in span && span.end?.length === 0) {
-      throw invalid('the end of a deletion must not be empty; null deletes all keys from the start on');
-    }
-    return this.span(span);
-  }
-
-  value(value: Value): Uint8Array {
-    if (typeof value !== 'string' && !(value instanceof Uint8Array)) throw invalid('a value is a string or bytes');
-    const bytes = typeof value === 'string' ? encoder.encode(value) : value;
-    const { maxValueBytes } = this.#limits;
-    if (bytes.length > maxValueBytes) {
-      throw new KvorumError('ERR_TOO_LARGE', `the value has ${bytes.length} bytes, ${maxValueBytes} are allowed`, {
-        details: { limit: maxValueBytes },
-      });
-    }
-    return bytes;
-  }
-}
-
-export function prefixBounds(prefix: ByteKey): KeyRange {
-  return { start: prefix, end: prefixEnd(prefix) };
-}
-
-/** Returns the revision of the store, and whether the result is that of an earlier attempt. */
-export function written(result: Done): { revision: number; replayed?: true } {
-  return result.replayed === true ? { revision: result.revision, replayed: true } : { revision: result.revision };
-}
-
-/** Returns the result if it has the expected type. Throws ERR_INTERNAL otherwise. */
-export function typed<T extends (Done & { type: string })['type']>(
-  result: Done,
-  type: T,
-): Extract<Done, { readonly type: T }> {
-  if ('type' in result && result.type === type) return result as Extract<Done, { readonly type: T }>;
-  throw unexpected();
 }

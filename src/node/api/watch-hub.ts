@@ -20,7 +20,8 @@ import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import { STEP_WEIGHT } from '../../base/outflow.ts';
-import { checkCount, type RequestHandler, type StreamEnd } from './request-handler.ts';
+import { checkCount } from './argument-checks.ts';
+import type { RequestHandler, StreamEnd } from './request-handler.ts';
 import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
 import { isLong, WHOLE_BATCH_WEIGHT, type BatchPart, type LazyWatch, type LongBatch } from './watch/long-batch.ts';
 import { WatchGroup, wholeSpan, type ChangeSpan } from './watch/watch-group.ts';
@@ -147,16 +148,16 @@ export class WatchHub {
     const given = [key !== undefined, prefix !== undefined, start !== undefined || end !== undefined];
     if (given.filter(Boolean).length > 1) throw invalid('key, prefix, and start with end exclude each other');
     if (key !== undefined) {
-      const only = calls.key(key);
+      const only = calls.keys.key(key);
       return { start: only, end: `${only}\0` };
     }
     if (prefix !== undefined) {
-      const bound = calls.bound(prefix);
+      const bound = calls.keys.bound(prefix);
       return { start: bound, end: prefixEnd(bound) };
     }
     return {
-      start: start === undefined ? '' : calls.bound(start),
-      end: calls.end(end),
+      start: start === undefined ? '' : calls.keys.bound(start),
+      end: calls.keys.end(end),
     };
   }
 

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import type { Contact, DhtTuning, QueryStep, SignedRecord } from '../../dht/index.ts';
 import { invalid, KvorumError } from '../../errors.ts';
-import { checkCount, checkMs, checkName, checkTimeout } from '../api/request-handler.ts';
+import { checkCount, checkMs, checkName, checkTimeout } from '../api/argument-checks.ts';
 import type {
   DhtGetAnswer,
   DhtLookupAnswer,

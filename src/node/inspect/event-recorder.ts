@@ -4,7 +4,7 @@ import type { Holder } from '../../lock/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
-import { decodeOwner } from '../api/request-handler.ts';
+import { decodeOwner } from '../api/argument-checks.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { EventKind } from '../../api/inspect.ts';
 import type { EventLog } from './event-log.ts';

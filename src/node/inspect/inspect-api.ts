@@ -4,13 +4,14 @@ import { invalid } from '../../errors.ts';
 import type { KeyUsage } from '../../kv/usage.ts';
 import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
+import { checkCount, checkLeaseId } from '../api/argument-checks.ts';
+import type { RequestHandler } from '../api/request-handler.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { StateClockOffset } from '../replica/state-clock-offset.ts';
 import { VisibleDetails } from '../api/access/visible-details.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { ownerOfLease, principalOfLease } from '../api/lease-api.ts';
-import { checkCount, checkLeaseId, type RequestHandler } from '../api/request-handler.ts';
 import { checkSpace, noSpace } from '../api/shards/shard-api.ts';
 import type { CallOptions, Key } from '../../api/calls.ts';
 import type {
@@ -104,7 +105,7 @@ export class InspectApi implements Inspection {
 
   async versions(given: Key, options: VersionsOptions = {}): Promise<KeyVersions> {
     const { calls } = this.#options;
-    const key = calls.key(given);
+    const key = calls.keys.key(given);
     const limit = checkCount('limit', options.limit ?? DEFAULT_PAGE, 1, MAX_PAGE);
     await calls.confirm(options);
     const { machine } = calls;

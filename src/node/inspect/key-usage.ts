@@ -9,14 +9,15 @@ import { prefixEnd } from '../../kv/keys.ts';
 import { atOnce, STEP_WORK } from '../../kv/slices.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import { UsageTally, type KeyUsage } from '../../kv/usage.ts';
-import { checkCount, checkTimeout, type RequestHandler } from '../api/request-handler.ts';
+import { checkCount, checkTimeout } from '../api/argument-checks.ts';
+import type { RequestHandler } from '../api/request-handler.ts';
 
 /** Each read waits for its turn among the other heavy reads. */
 const COST = { work: STEP_WORK, answerBytes: 0 };
 
 export async function measureUsage(calls: RequestHandler, options: UsageOptions): Promise<KeyUsage> {
-  const prefix = calls.bound(options.prefix ?? '');
-  const delimiter = calls.bound(options.delimiter ?? '/');
+  const prefix = calls.keys.bound(options.prefix ?? '');
+  const delimiter = calls.keys.bound(options.delimiter ?? '/');
   if (delimiter === '') throw invalid('delimiter must have at least one byte');
   const limit = checkCount('limit', options.limit ?? DEFAULT_USAGE_ROWS, 1, MAX_PAGE);
   const deadline = calls.env.now() + checkTimeout(options.timeoutMs);

@@ -1,7 +1,7 @@
 /** Lists locks with numbers instead of queues, which can have a thousand waiters each. */
 import type { LockState } from '../../lock/lock-state.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
-import { decodeOwner } from '../api/request-handler.ts';
+import { decodeOwner } from '../api/argument-checks.ts';
 import type { EntryTimes } from './entry-times.ts';
 import type { LocksAnswer, LocksOptions, LockSummary } from '../../api/inspect.ts';
 

@@ -9,7 +9,7 @@ import { invalid, KvorumError, messageOf } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../base/tracing.ts';
 import { TransientMap } from '../../base/transient-map.ts';
-import { checkCount } from '../api/request-handler.ts';
+import { checkCount } from '../api/argument-checks.ts';
 import { runInSpan } from '../platform/current-span.ts';
 import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import * as args from './arguments.ts';

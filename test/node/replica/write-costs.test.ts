@@ -4,7 +4,7 @@
  * frames of a turn: test/transport/noise-framing.cluster.test.ts.
  */
 import { describe, expect, test } from 'vitest';
-import { typed, type Done } from '../../../src/node/api/request-handler.ts';
+import { typed, type Done } from '../../../src/node/api/command-results.ts';
 import { MemoryCluster, type MemoryNode } from '../memory-cluster.ts';
 
 const MEASURED_MS = 150;

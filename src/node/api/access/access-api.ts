@@ -35,10 +35,11 @@ import {
 } from '../../../api/access.ts';
 import type { CallOptions } from '../../../api/calls.ts';
 import { MAX_POLICY_BYTES } from '../../../api/limits.ts';
+import { checkMs } from '../argument-checks.ts';
+import type { RequestHandler } from '../request-handler.ts';
 import type { AccessGate } from './access-gate.ts';
 import { CallerLimiter } from './caller-limiter.ts';
 import { CredentialUses } from './credential-uses.ts';
-import { checkMs, type RequestHandler } from '../request-handler.ts';
 import { PasswordHasher } from './password-hasher.ts';
 import { TokenUses, type TokenUse } from './token-uses.ts';
 

@@ -22,7 +22,9 @@ import { needsOf } from '../../../machine/access/needs.ts';
 import { ETCD_FEATURE_LEVEL } from '../../../machine/feature-level.ts';
 import { faultOf, MAX_CHOSEN_TTL_MS } from '../../../machine/limits.ts';
 import { admitToShared } from '../access/permission.ts';
-import { checkCount, checkLeaseId, typed, written, type RequestHandler } from '../request-handler.ts';
+import { checkCount, checkLeaseId } from '../argument-checks.ts';
+import { typed, written } from '../command-results.ts';
+import type { RequestHandler } from '../request-handler.ts';
 
 /** Limit on hashes in progress. Each reads the whole store. */
 const MAX_HASHES = 4;
@@ -66,7 +68,7 @@ export class EtcdApi implements EtcdCalls {
   #checkSizes(txn: NestedTxn): void {
     for (const compare of txn.compare) {
       this.#checkRange(compare);
-      if (compare.target === 'value') this.#calls.value(compare.value);
+      if (compare.target === 'value') this.#calls.keys.value(compare.value);
     }
     for (const step of txn.then) this.#checkStep(step);
     for (const step of txn.otherwise) this.#checkStep(step);
@@ -74,17 +76,17 @@ export class EtcdApi implements EtcdCalls {
 
   #checkStep(step: NestedStep): void {
     if (step.type === 'put') {
-      writableKey(this.#calls.key(keyToBytes(step.key)));
-      this.#calls.value(step.value);
+      writableKey(this.#calls.keys.key(keyToBytes(step.key)));
+      this.#calls.keys.value(step.value);
     } else if (step.type === 'txn') this.#checkSizes(step);
     else this.#checkRange(step);
     if (step.type === 'range') this.#calls.machine.kv.checkNotLost(step.revision);
   }
 
   #checkRange({ start, end }: KeyRange): void {
-    this.#calls.checkLength(start, 1);
+    this.#calls.keys.checkLength(start, 1);
     // The range of the longest key ends one byte after it.
-    if (end !== null) this.#calls.checkLength(end, 1);
+    if (end !== null) this.#calls.keys.checkLength(end, 1);
   }
 
   async leaseGrantAs({ id, ttlMs }: LeaseRequest, options: MutationOptions = {}): Promise<LeaseAnswer> {
