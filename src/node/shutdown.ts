@@ -3,7 +3,9 @@ import { GOODBYE_MS } from '../api/limits.ts';
 import { warn as emitWarning } from '../base/warning.ts';
 import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
+import { LEAVE_TIMEOUT_MS } from './gossip/driver.ts';
 import type { JoinedNode } from './joined-node.ts';
+import type { Lifecycle } from './lifecycle.ts';
 import { silent } from './options/options.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { Environment } from './platform/env.ts';
@@ -18,13 +20,62 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 const WRITE_TIMEOUT_MS = 20_000;
 const LOOK_AT_DISK_MS = 200;
 
+/** Closes a node. Calls that have begun get `drainTimeoutMs` to end. */
+export async function shutDown(node: Lifecycle, drainTimeoutMs: number): Promise<void> {
+  if (node.rejoining !== null) {
+    node.leaving.abort();
+    await node.rejoining;
+  }
+  const aborting = node.startup.abort();
+  const isRunning = node.startup.stage === 'running' && !node.isTentative;
+  if (node.joined?.members.movesVotes === true && node.failure === null && isRunning)
+    await sayGoodbye(node.runtime, node.joined, () => node.failure !== null);
+  else if (node.joined !== null && node.failure === null && !node.isTentative)
+    reportEarlyStop(node.runtime, node.joined);
+  const deadline = node.runtime.env.now() + drainTimeoutMs;
+  const left = (): number => Math.max(0, deadline - node.runtime.env.now());
+  const server = node.runtime.server;
+  server?.stopAccepting();
+  for (const part of node.parts) part.stop?.();
+  if (node.failure === null) node.joined?.keptPolicy.tick();
+  node.leaving.abort();
+  node.joined?.members.abort(new KvorumError('ERR_CLOSED', 'the node is closed'));
+  const env = node.runtime.env;
+  const warn = (error: unknown, message: string): void =>
+    node.runtime.options.logger.warn({ node: node.runtime.options.name, err: error }, message);
+  const [joined, parts] = [node.joined, node.parts];
+  const leaving = joined?.discovery.leave(Math.min(LEAVE_TIMEOUT_MS, left()));
+  if (joined !== null && node.failure === null && isRunning) {
+    const { replica, transfer } = joined;
+    await handOver(replica, transfer, Math.min(left(), node.runtime.options.timing.electionTimeoutMs), warn);
+    await until(env, () => replica.idle || node.failure !== null, left());
+  }
+  try {
+    await server?.close({ drainTimeoutMs: left() });
+    await leaving;
+  } finally {
+    // Port and directory are free when this ends, even if closing the server fails.
+    for (const part of parts) part.close?.();
+    node.loop.stop(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    const { store } = node.runtime;
+    await withDisk(env, store, async (hung) => {
+      if (joined !== null && node.failure === null) await Promise.race([flushApplied(store, warn), hung]);
+      node.remote.close();
+      await node.runtime.closePeers();
+      if (node.isTentative) await node.startup.markGuard!.withdraw();
+      await aborting;
+      await store.close();
+    });
+  }
+}
+
 export type Warn = (error: unknown, message: string) => void;
 
 /**
  * Waits until the vote of this member has moved, until the leader lets it keep the vote, or until
  * it has stored the final backup as the last ephemeral voter.
  */
-export async function sayGoodbye(
+async function sayGoodbye(
   { env, options }: PeerRuntime,
   { backups, finalBackup, members: { ownVote: vote } }: JoinedNode,
   hasFailed: () => boolean,
@@ -50,7 +101,7 @@ export async function sayGoodbye(
 }
 
 /** A node that closes before it serves does not lead, and can store no final backup. */
-export function reportEarlyStop({ options }: PeerRuntime, { replica }: JoinedNode): void {
+function reportEarlyStop({ options }: PeerRuntime, { replica }: JoinedNode): void {
   const { id, configuration } = replica.core.status();
   if (!options.ephemeral || configuration.voters.join() !== id) return;
   reportLoss(options, 'it has stopped during its start, so the writes since the last backup end with its disk');
@@ -63,7 +114,7 @@ function reportLoss({ logger, name: node }: PeerRuntime['options'], loss: string
 }
 
 /** Transfers the leadership of a closing leader to another member. */
-export async function handOver(replica: Replica, transfer: Transfer, timeoutMs: number, warn: Warn): Promise<void> {
+async function handOver(replica: Replica, transfer: Transfer, timeoutMs: number, warn: Warn): Promise<void> {
   if (replica.softState.role !== 'leader' || replica.core.status().progress.length === 0) return;
   if (replica.holdsBack === 'all') return;
   try {
@@ -95,11 +146,7 @@ export function until(env: Environment, condition: () => boolean, timeoutMs: num
  * Runs steps that wait for the disk. Rejects with ERR_TIMEOUT if one write takes too long; `hung`
  * resolves then. The steps go on, because a write cannot be cancelled.
  */
-export async function withDisk(
-  env: Environment,
-  store: Store,
-  steps: (hung: Promise<void>) => Promise<void>,
-): Promise<void> {
+async function withDisk(env: Environment, store: Store, steps: (hung: Promise<void>) => Promise<void>): Promise<void> {
   const hung = Promise.withResolvers<void>();
   // Looks are counted, so that a pause of the process is not blamed on the disk.
   let waitedMs = 0;
@@ -121,7 +168,7 @@ export async function withDisk(
  * Flushes applied state, so that the next start has less to apply. The log has it all, so a failure
  * here loses nothing.
  */
-export async function flushApplied(store: Store, warn: Warn): Promise<void> {
+async function flushApplied(store: Store, warn: Warn): Promise<void> {
   const { state } = store;
   try {
     while (state.stageFlush(FLUSH_BYTES) > 0) {

@@ -10,6 +10,7 @@ import { GROUP } from '../../raft/types.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import type { Channel, Hello, PeerCredential, PeerEvent } from '../../transport/types.ts';
+import { LEAVE_TIMEOUT_MS } from '../gossip/driver.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import { fieldsOf, isAgent } from '../peers/hello-fields.ts';
 import { loadClusterMap, stageClusterMap, type ClusterMap } from '../records/cluster-map.ts';
@@ -45,7 +46,6 @@ import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
 import { Upstream, type Forwarding } from './upstream.ts';
 
-const LEAVE_TIMEOUT_MS = 1000;
 const READ_SECRET_EVERY_MS = 5000;
 
 /** The parts that an agent has once it belongs to a cluster. */

@@ -69,7 +69,8 @@ export interface GossipDriverOptions extends Pick<NodeContext, 'identity' | 'clu
  */
 const LAG_MS = 250;
 const REMEMBER_EVERY_MS = 5000;
-const LEAVE_TIMEOUT_MS = 1000;
+/** Longest time that a closing node waits for the others to learn that it leaves. */
+export const LEAVE_TIMEOUT_MS = 1000;
 const MAX_CONTACTS = 256;
 
 export class GossipDriver {

@@ -162,9 +162,9 @@ export const fleets = inArea('members', [
   },
   {
     name: 'writes-before-the-mark-ends',
-    file: 'src/node/node.ts',
+    file: 'src/node/lifecycle.ts',
     about: 'A disk that returns takes no write before its mark has ended.',
-    find: 'if (markGuard !== null) await this.#startup.claimBackup();',
+    find: 'if (markGuard !== null) await this.startup.claimBackup();',
     replace: '',
   },
   {
