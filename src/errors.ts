@@ -438,6 +438,11 @@ export function invalidArgument(option: string, message: string): KvorumError {
   return invalid(message, { details: { option } });
 }
 
+/** Returns the error for an option with which a node cannot start. */
+export function badConfig(message: string): KvorumError {
+  return new KvorumError('ERR_CONFIG', message);
+}
+
 /** Returns ERR_INVALID_ARGUMENT for an option. `problem` continues the sentence after its name. */
 export function invalidOption(option: string, problem: string): KvorumError {
   return invalidArgument(option, `${option} ${problem}`);

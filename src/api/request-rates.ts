@@ -37,7 +37,7 @@ export function sumRequests(
     if (status?.requests === undefined) continue;
     missing.delete(name);
     for (const { principal, rate } of status.requests) {
-      rates.set(principal, [...(rates.get(principal) ?? []), [name, rate]]);
+      rates.getOrInsert(principal, []).push([name, rate]);
     }
   }
   const principals = [...rates].map(([principal, ofMembers]) => ({

@@ -3,6 +3,8 @@
  * `Buffer.compare` for keys as short as ours.
  */
 
+export const NO_BYTES = new Uint8Array(0);
+
 /** Compares as unsigned bytes; a prefix sorts before the longer value. */
 export function compareBytes(left: Uint8Array, right: Uint8Array): number {
   const shared = Math.min(left.length, right.length);

@@ -14,8 +14,7 @@ export function overfullService(puts: readonly Put[], index: KeyIndex): ByteKey 
     const nameEnd = isRegistryKey(key) ? key.indexOf('/', REGISTRY_PREFIX.length) : -1;
     if (nameEnd < 0 || presentVersion(index, key) !== undefined) continue;
     const prefix = key.slice(0, nameEnd + 1);
-    const keys = (added.get(prefix) ?? new Set<ByteKey>()).add(key);
-    added.set(prefix, keys);
+    const keys = added.getOrInsert(prefix, new Set()).add(key);
     if (index.count(prefix, prefixEnd(prefix)) + keys.size > MAX_SERVICE_INSTANCES) return prefix;
   }
   return null;

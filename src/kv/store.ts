@@ -19,6 +19,7 @@
  * store.put(put); // { ok: true, revision: 1, created: true }
  * store.get('a')?.modRevision; // 1
  */
+import { NO_BYTES } from '../base/bytes.ts';
 import { invariant } from '../errors.ts';
 import { storedChecksum } from './checksum.ts';
 import { growthOf, type Writes } from './growth.ts';
@@ -421,7 +422,7 @@ export class KvStore extends StoreReader {
   /** Writes a tombstone. `latest`: result of `find` for this key, called just before. */
   #writeTombstone(latest: KeyVersion, revision: number, subOperation: number): void {
     const version = tombstone(latest, revision, subOperation, this.#author);
-    this.history.add(version, null, NO_VALUE);
+    this.history.add(version, null, NO_BYTES);
     this.index.putFound(version);
     this.#noteReserved(version.key, revision);
     this.leaseKeys.move(latest.key, latest.lease, null);
@@ -440,7 +441,7 @@ export class KvStore extends StoreReader {
         }
         if (latest.version === 0 || latest.key === hidden) return latest;
         const version = tombstone(latest, revision, subOperation + deleted++, this.#author);
-        this.history.add(version, null, NO_VALUE);
+        this.history.add(version, null, NO_BYTES);
         this.#noteReserved(version.key, revision);
         this.leaseKeys.move(latest.key, latest.lease, null);
         return version;
@@ -800,8 +801,6 @@ export class KvStore extends StoreReader {
     invariant(this.#restoring === null, 'a store is restored before it is written to');
   }
 }
-
-const NO_VALUE = new Uint8Array(0);
 
 type Written = Pick<PutOperation, 'key' | 'value' | 'contentType' | 'lease'>;
 

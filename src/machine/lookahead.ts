@@ -90,7 +90,7 @@ export class Lookahead {
   #noteLeave(name: string, holder: HolderRef): void {
     const { locks } = this.#machine.coordinator;
     const lease = 'lease' in holder ? holder.lease : locks.holder(name, holder)?.lease;
-    if (lease !== undefined) this.#mayLeave.set(name, (this.#mayLeave.get(name) ?? new Set<string>()).add(lease));
+    if (lease !== undefined) this.#mayLeave.getOrInsert(name, new Set()).add(lease);
     // A larger token may be that of a grant which is not applied yet.
     else if ('token' in holder && holder.token > locks.token(name)) this.#mayBreak.add(name);
   }

@@ -20,6 +20,7 @@
  * - ERR_INVARIANT: a malformed entry, which the proposer should have refused
  * - ERR_CORRUPT: damaged data
  */
+import { NO_BYTES } from '../base/bytes.ts';
 import { pack } from '../base/msgpack.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { xxh32 } from '../base/xxh32.ts';
@@ -69,8 +70,6 @@ import type {
 
 /** Latest time of a `Date`, milliseconds since the epoch. */
 const MAX_TIME = 8.64e15;
-
-const NO_DATA = new Uint8Array(0);
 
 export interface MachineOptions extends LocalOptions {
   /**
@@ -123,7 +122,7 @@ export class Machine {
   #time = 0;
   #featureLevel: number = FIRST_FEATURE_LEVEL;
   #numberOffset = 0;
-  #configurationData: Uint8Array = NO_DATA;
+  #configurationData: Uint8Array = NO_BYTES;
   #configuration: Configuration | null = null;
   #configurationIndex = 0;
   /** Principal of the last command. The next one often has the same. */

@@ -5,12 +5,16 @@ import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
 import { LEAVE_TIMEOUT_MS } from './gossip/driver.ts';
 import type { JoinedNode } from './joined-node.ts';
-import type { Lifecycle } from './lifecycle.ts';
 import { silent } from './options/options.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { Environment } from './platform/env.ts';
+import type { RemoteServer } from './remote/server.ts';
+import type { Loop } from './replica/loop.ts';
 import type { Replica } from './replica/replica.ts';
 import type { Transfer } from './replica/transfer.ts';
+import type { Startup } from './startup/startup.ts';
+import type { MemberPart } from './types/member-part.ts';
+import { nodeClosed } from './types/node-closed.ts';
 
 const LOOK_MS = 5;
 /** Bytes of applied state flushed in one batch. */
@@ -20,8 +24,22 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
 const WRITE_TIMEOUT_MS = 20_000;
 const LOOK_AT_DISK_MS = 200;
 
+/** The parts of a `Lifecycle`. They are read again after each wait, since they can change. */
+interface ClosingNode {
+  readonly runtime: PeerRuntime;
+  readonly loop: Loop;
+  readonly startup: Startup;
+  readonly remote: RemoteServer;
+  readonly leaving: AbortController;
+  readonly joined: JoinedNode | null;
+  readonly parts: readonly MemberPart[];
+  readonly failure: KvorumError | null;
+  readonly rejoining: Promise<void> | null;
+  readonly isTentative: boolean;
+}
+
 /** Closes a node. Calls that have begun get `drainTimeoutMs` to end. */
-export async function shutDown(node: Lifecycle, drainTimeoutMs: number): Promise<void> {
+export async function shutDown(node: ClosingNode, drainTimeoutMs: number): Promise<void> {
   if (node.rejoining !== null) {
     node.leaving.abort();
     await node.rejoining;
@@ -39,7 +57,7 @@ export async function shutDown(node: Lifecycle, drainTimeoutMs: number): Promise
   for (const part of node.parts) part.stop?.();
   if (node.failure === null) node.joined?.keptPolicy.tick();
   node.leaving.abort();
-  node.joined?.members.abort(new KvorumError('ERR_CLOSED', 'the node is closed'));
+  node.joined?.members.abort(nodeClosed());
   const env = node.runtime.env;
   const warn = (error: unknown, message: string): void =>
     node.runtime.options.logger.warn({ node: node.runtime.options.name, err: error }, message);
@@ -56,7 +74,7 @@ export async function shutDown(node: Lifecycle, drainTimeoutMs: number): Promise
   } finally {
     // Port and directory are free when this ends, even if closing the server fails.
     for (const part of parts) part.close?.();
-    node.loop.stop(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    node.loop.stop(nodeClosed());
     const { store } = node.runtime;
     await withDisk(env, store, async (hung) => {
       if (joined !== null && node.failure === null) await Promise.race([flushApplied(store, warn), hung]);

@@ -2,6 +2,7 @@
  * The work of a leader: taking office, heartbeats, check-quorum, proposals, reads, and leadership
  * transfer. Replication is in replication.ts.
  */
+import { NO_BYTES } from '../base/bytes.ts';
 import { invariant } from '../errors.ts';
 import { isVoter, members } from './configuration.ts';
 import { Leadership } from './leadership.ts';
@@ -12,7 +13,6 @@ import type { PendingRead } from './read-index.ts';
 import type { RaftState } from './state.ts';
 import type { Entry, Heartbeat, HeartbeatResponse, NodeId, ProposeResult, ReadIndexRequest } from './types.ts';
 
-const NO_DATA = new Uint8Array(0);
 /** Longest time from a commit to a proposal of a caller that writes again when it is answered. */
 const BACK_TO_BACK_MS = 2;
 
@@ -31,7 +31,7 @@ export function becomeLeader(state: RaftState): void {
   if (previous !== null) state.leadership.followRemoved(members(previous), currentIndex);
   // The first entry of its own term. Only with it may a leader commit inherited entries (§5.4.2,
   // figure 8) and know the commit index (§6.4). It also announces the new leader at once.
-  state.append([{ index: lastIndex + 1, term: state.term, kind: 'noop', data: NO_DATA }]);
+  state.append([{ index: lastIndex + 1, term: state.term, kind: 'noop', data: NO_BYTES }]);
 }
 
 /**
@@ -280,7 +280,7 @@ export function onHeartbeatResponse(state: RaftState, leadership: Leadership, re
 export function appendNoop(state: RaftState, leadership: Leadership): number {
   const index = state.log.lastIndex + 1;
   leadership.appendsDue = true;
-  state.append([{ index, term: state.term, kind: 'noop', data: NO_DATA }]);
+  state.append([{ index, term: state.term, kind: 'noop', data: NO_BYTES }]);
   return index;
 }
 

@@ -377,9 +377,7 @@ export class ShardTable {
       const space = this.#spaceOfLease.get(lease);
       if (space === undefined) continue;
       const { name } = space.instances.get(lease) as Instance;
-      const known = ended.get(space);
-      if (known === undefined) ended.set(space, new Map([[lease, name]]));
-      else known.set(lease, name);
+      ended.getOrInsert(space, new Map()).set(lease, name);
     }
     for (const [space, gone] of ended) {
       for (const lease of gone.keys()) this.#removeInstance(space, lease);

@@ -41,3 +41,10 @@ export function byteString(bytes: Uint8Array): string {
   SHORT_BYTES.set(bytes);
   return SHORT_BYTES.toString('latin1', 0, bytes.length);
 }
+
+/** Returns true if all bytes from `from` on are zero. */
+export function isZero(file: Uint8Array, from: number): boolean {
+  if (from >= file.length) return true;
+  // All bytes are equal if each equals its successor. Native code compares them.
+  return file[from] === 0 && Buffer.compare(file.subarray(from, -1), file.subarray(from + 1)) === 0;
+}

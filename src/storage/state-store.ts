@@ -9,6 +9,7 @@
  * Appended records and their erasures are most of all writes. They wait in queues instead of the
  * map of the overlay, and each unit has a part of both queues.
  */
+import { NO_BYTES } from '../base/bytes.ts';
 import { invariant, KvorumError } from '../errors.ts';
 import { byteString } from './bytes.ts';
 import { firstOf, type Engine, type EngineBatch } from './engine.ts';
@@ -49,8 +50,6 @@ const SCAN_RECORDS = 10_000;
 
 /** A unit with more steps than this is copied into its batch in steps. */
 const MAX_STEPS_AT_ONCE = 4;
-
-const NO_VALUE = new Uint8Array(0);
 
 interface Operation {
   readonly key: Uint8Array;
@@ -192,7 +191,7 @@ export class StoredState implements StateStore, BatchWriter {
   }
 
   erase(key: Uint8Array): void {
-    this.#erased.push(stateKey(this.#generation), key, NO_VALUE);
+    this.#erased.push(stateKey(this.#generation), key, NO_BYTES);
     this.#count(key.length + OVERHEAD_BYTES);
   }
 

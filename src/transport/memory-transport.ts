@@ -415,9 +415,7 @@ class MemoryLink implements BaseLink {
    */
   #transmit(traffic: Traffic, bytes: number, deliver: (arrived: boolean) => void): void {
     const { network } = this.#connection;
-    let lane = this.#lanes.get(traffic);
-    if (lane === undefined) this.#lanes.set(traffic, (lane = []));
-    const waiting = lane;
+    const waiting = this.#lanes.getOrInsert(traffic, []);
     waiting.push(deliver);
     // Each timer delivers the oldest message. So the order holds whatever the delays are.
     network.options.schedule(network.delay(this.ownAddress, this.remoteAddress, traffic, bytes), () => {

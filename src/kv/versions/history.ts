@@ -13,6 +13,7 @@
  * that they replaced are still stored.
  */
 import { bisect } from '../../base/bisect.ts';
+import { NO_BYTES } from '../../base/bytes.ts';
 import { KvorumError, invariant } from '../../errors.ts';
 import { mix32, xxh32 } from '../../base/xxh32.ts';
 import { ChangeCounts } from './change-counts.ts';
@@ -33,7 +34,6 @@ const VERSION_BYTES = 64;
 const MAX_DELETED_KEYS = 1000;
 /** Size from which a value stays in the buffer of its record. The overhead is then small. */
 const OWN_BUFFER_BYTES = 1024;
-const NO_VALUE = new Uint8Array(0);
 
 /**
  * Revision of a store without a write, as in etcd. It has no changes. A store that was written
@@ -228,7 +228,7 @@ export class History {
   #changeOf(version: KeyVersion): Change {
     const { key, modRevision, subOperation } = version;
     if (version.version > 0) return { type: 'put', entry: this.entry(version), subOperation };
-    const entry = { key, value: NO_VALUE, createRevision: 0, modRevision, version: 0, lease: null, contentType: null };
+    const entry = { key, value: NO_BYTES, createRevision: 0, modRevision, version: 0, lease: null, contentType: null };
     return { type: 'delete', entry, subOperation };
   }
 

@@ -92,8 +92,5 @@ export class Restoration {
 
 /** Returns the same string object for equal strings, to save memory. */
 export function shared(strings: Map<string, string>, text: string): string {
-  const known = strings.get(text);
-  if (known !== undefined) return known;
-  strings.set(text, text);
-  return text;
+  return strings.getOrInsert(text, text);
 }

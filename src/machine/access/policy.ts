@@ -87,7 +87,7 @@ export type Need =
     };
 
 export const PRINCIPAL_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
-const MAX_PRINCIPALS = 1000;
+export const MAX_PRINCIPALS = 1000;
 const MAX_PREFIXES = 100;
 const MAX_PREFIX_LENGTH = 512;
 const MAX_RATE = 1_000_000;

@@ -10,9 +10,8 @@ import { capacityOf, heapAdvice, heapTooSmall, limitFor, limitingMembers, planLi
 import type { MemberHeap } from '../replica/heap-plan.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { MemberPart } from '../types/member-part.ts';
-import type { RequestHandler } from './request-handler.ts';
+import { JOB_TIMEOUT_MS, type RequestHandler } from './request-handler.ts';
 
-const TIMEOUT_MS = 4000;
 const UNPROTECTED =
   'the stored keys nearly fill the heap, and the cluster cannot refuse more before its upgrade is finished: ' +
   'run `kvorum upgrade --finish`, and delete keys or give each member more memory';
@@ -87,7 +86,7 @@ export class HeapKeeper implements MemberPart {
     const { calls, warn } = this.#options;
     this.#isProposing = true;
     calls
-      .propose({ type: 'heapLimit', bytes }, { timeoutMs: TIMEOUT_MS })
+      .propose({ type: 'heapLimit', bytes }, { timeoutMs: JOB_TIMEOUT_MS })
       .catch((error: unknown) => {
         if (!this.#isStopped) warn('proposing the limit of the heap failed, retrying', error);
       })

@@ -9,7 +9,7 @@
  * at once, before anybody can undo it: see UNDO_MS.
  */
 import { KvorumError } from '../../errors.ts';
-import type { RequestHandler } from './request-handler.ts';
+import { JOB_TIMEOUT_MS, type RequestHandler } from './request-handler.ts';
 
 export const DEFAULT_KEEP_VERSIONS = 500_000;
 
@@ -34,7 +34,6 @@ const MAX_MARKS = 60;
  * the later versions alone are within the limit, and the index fits the memory budget.
  */
 const UNDO_MS = 3_600_000;
-const TIMEOUT_MS = 4000;
 
 export class HistoryCompactor {
   readonly #calls: RequestHandler;
@@ -78,7 +77,7 @@ export class HistoryCompactor {
     this.#calls
       // Versions below the compacted revision may still be stored. A repeated compaction drops more
       // of them.
-      .propose({ type: 'compact', revision: Math.max(revision, kv.compactedRevision) }, { timeoutMs: TIMEOUT_MS })
+      .propose({ type: 'compact', revision: Math.max(revision, kv.compactedRevision) }, { timeoutMs: JOB_TIMEOUT_MS })
       .catch((error: unknown) => {
         // Another limit has compacted a later revision in the meantime.
         if (!KvorumError.is(error, 'ERR_COMPACTED')) this.#failed(error);

@@ -7,7 +7,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { Effect } from '../../machine/types.ts';
-import type { RequestHandler } from './request-handler.ts';
+import { JOB_TIMEOUT_MS, type RequestHandler } from './request-handler.ts';
 import { Lessor, MAX_BATCH, type Expiry } from './lessor.ts';
 import type { StateClock } from '../replica/state-clock.ts';
 
@@ -29,7 +29,6 @@ const MAX_REST_MS = 500;
  * their renewals may be unread, or time out in the queue.
  */
 const STALLED_MS = 500;
-const PROPOSAL_TIMEOUT_MS = 4000;
 
 export interface LeaseExpirerOptions {
   readonly calls: RequestHandler;
@@ -149,7 +148,7 @@ export class LeaseExpirer {
     const isLong = keys >= MAX_EXPIRED_KEYS;
     if (isLong) this.#restsUntil = Infinity;
     this.#options.calls
-      .propose({ type: 'leaseExpire', term, leases: due }, { timeoutMs: PROPOSAL_TIMEOUT_MS })
+      .propose({ type: 'leaseExpire', term, leases: due }, { timeoutMs: JOB_TIMEOUT_MS })
       // A lease that was renewed meanwhile has a new counter and a new deadline. If the counter is
       // the same, the expiry was refused, and the lease is due again.
       .then(() => this.lessor.notEnded(due))
@@ -181,10 +180,10 @@ export class LeaseExpirer {
     const time = this.#options.clock.now();
     const names = [...this.#lockDelays].filter(([, until]) => until <= time).map(([name]) => name);
     if (names.length === 0) return;
-    this.#endingUntil = now + PROPOSAL_TIMEOUT_MS;
+    this.#endingUntil = now + JOB_TIMEOUT_MS;
     for (const name of names) this.#lockDelays.delete(name);
     calls
-      .propose({ type: 'lockDelayEnd', names }, { timeoutMs: PROPOSAL_TIMEOUT_MS })
+      .propose({ type: 'lockDelayEnd', names }, { timeoutMs: JOB_TIMEOUT_MS })
       .catch((error: unknown) => {
         for (const name of names) this.#lockDelays.set(name, this.#lockDelays.get(name) ?? 0);
         this.#failed(error);
@@ -200,7 +199,7 @@ export class LeaseExpirer {
     if (leases.length === 0) return;
     this.#checkpointing = true;
     this.#options.calls
-      .propose({ type: 'leaseCheckpoint', term, leases }, { timeoutMs: PROPOSAL_TIMEOUT_MS })
+      .propose({ type: 'leaseCheckpoint', term, leases }, { timeoutMs: JOB_TIMEOUT_MS })
       .catch((error: unknown) => this.#failed(error))
       .finally(() => {
         this.#checkpointing = false;

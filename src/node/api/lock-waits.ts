@@ -49,8 +49,7 @@ export class LockWaits {
    */
   wait(name: string, waitId: number, settle: (decision: WaitResult) => void): () => void {
     const id = idOf(name, waitId);
-    const wait = this.#waits.get(id) ?? { name, waitId, calls: new Set() };
-    this.#waits.set(id, wait);
+    const wait = this.#waits.getOrInsert(id, { name, waitId, calls: new Set() });
     wait.calls.add(settle);
     return () => {
       wait.calls.delete(settle);
@@ -63,8 +62,7 @@ export class LockWaits {
    * the returned function is called.
    */
   observe(name: string, changed: () => void): () => void {
-    let observers = this.#observers.get(name);
-    if (observers === undefined) this.#observers.set(name, (observers = new Set()));
+    const observers = this.#observers.getOrInsert(name, new Set());
     observers.add(changed);
     return () => {
       observers.delete(changed);

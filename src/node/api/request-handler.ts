@@ -23,6 +23,9 @@ import { checkOnce, checkTimeout } from './argument-checks.ts';
 import { refused, unexpected, type Done, type HeapAdvice } from './command-results.ts';
 import { KeyChecks } from './key-checks.ts';
 
+/** Time limit of a command that a background job of the leader proposes. */
+export const JOB_TIMEOUT_MS = 4000;
+
 /** Option of the servers: see `Proposal.isAbandoned`. It costs less than a signal. */
 export const IS_ABANDONED = Symbol('kvorum.isAbandoned');
 

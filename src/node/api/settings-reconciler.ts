@@ -5,9 +5,7 @@
  * options of a node are only its request, so give all members the same.
  */
 import type { StoreSettings } from '../../kv/store.ts';
-import type { RequestHandler } from './request-handler.ts';
-
-const TIMEOUT_MS = 4000;
+import { JOB_TIMEOUT_MS, type RequestHandler } from './request-handler.ts';
 
 export class SettingsReconciler {
   readonly #calls: RequestHandler;
@@ -37,7 +35,7 @@ export class SettingsReconciler {
     }
     this.#proposing = true;
     this.#calls
-      .propose({ type: 'settings', keepRevisions, keepMs, quotaBytes }, { timeoutMs: TIMEOUT_MS })
+      .propose({ type: 'settings', keepRevisions, keepMs, quotaBytes }, { timeoutMs: JOB_TIMEOUT_MS })
       .catch(this.#failed)
       .finally(() => {
         this.#proposing = false;

@@ -52,11 +52,7 @@ export class TtlLeases {
 
   #sharedByCaller(): SharedLeases {
     const principal = currentCaller()?.name ?? '';
-    let shared = this.#shared.get(principal);
-    if (shared === undefined) {
-      this.#shared.set(principal, (shared = new SharedLeases(this.#leaseNow)));
-    }
-    return shared;
+    return this.#shared.getOrInsertComputed(principal, () => new SharedLeases(this.#leaseNow));
   }
 }
 

@@ -20,6 +20,7 @@ import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import { STEP_WEIGHT } from '../../base/outflow.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 import { checkCount } from './argument-checks.ts';
 import type { RequestHandler, StreamEnd } from './request-handler.ts';
 import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
@@ -127,7 +128,7 @@ export class WatchHub {
       await this.#options.calls.confirm(signal === undefined ? timeout : { ...timeout, signal });
     }
     signal?.throwIfAborted();
-    if (this.#closed) throw closed();
+    if (this.#closed) throw nodeClosed();
     this.#options.calls.checkStall();
     if (this.#count >= MAX_WATCHES) {
       throw new KvorumError('ERR_OVERLOADED', `${MAX_WATCHES} watches are open on this node`);
@@ -170,11 +171,7 @@ export class WatchHub {
       this.#matching?.spans.set(group, wholeSpan(this.#matching.revision));
       const key = group.onlyKey;
       if (key === null) this.#ranges.add(range, group);
-      else {
-        const same = this.#byKey.get(key);
-        if (same === undefined) this.#byKey.set(key, new Set([group]));
-        else same.add(group);
-      }
+      else this.#byKey.getOrInsert(key, new Set()).add(group);
     }
     group.members++;
     return group;
@@ -365,7 +362,7 @@ export class WatchHub {
     try {
       for (;;) {
         while (this.loading && !this.#closed) await new Promise<void>((resolve) => env.after(LOADING_POLL_MS, resolve));
-        if (this.#closed) throw closed();
+        if (this.#closed) throw nodeClosed();
         const step = steps.next();
         if (step.done === true) return step.value;
         hold.resize(step.value);
@@ -389,9 +386,9 @@ export class WatchHub {
       }
       return { revision, events };
     };
-    const batch = group.collecting.get(revision) ?? read().finally(() => group.collecting.delete(revision));
-    group.collecting.set(revision, batch);
-    return batch;
+    return group.collecting.getOrInsertComputed(revision, () =>
+      read().finally(() => group.collecting.delete(revision)),
+    );
   }
 
   close(): void {
@@ -481,7 +478,7 @@ class HubWatch implements LazyWatch {
   #orClose<T>(poll: () => T): T | null {
     if (this.#closed) return null;
     try {
-      if (this.#hub.closed) throw closed();
+      if (this.#hub.closed) throw nodeClosed();
       const error = this.#end();
       if (error !== null) throw error;
       return poll();
@@ -602,10 +599,6 @@ class HubWatch implements LazyWatch {
     this.#hub.remove(this, this.#group);
     this.wake();
   }
-}
-
-function closed(): KvorumError {
-  return new KvorumError('ERR_CLOSED', 'the node is closed');
 }
 
 function compacted(revision: number, compactRevision: number): KvorumError {

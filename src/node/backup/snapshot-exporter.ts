@@ -14,6 +14,7 @@ import type { Replica } from '../replica/replica.ts';
 import type { StateOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
 import type { MemberPart } from '../types/member-part.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 import { atBackupLevel } from './backup-level.ts';
 import { contentOf } from './store-content.ts';
 
@@ -79,7 +80,7 @@ export class SnapshotExporter implements MemberPart {
       const stop = env.every(LOOK_MS, () => {
         let error: Error | null = null;
         if (signal?.aborted === true) error = signal.reason as Error;
-        else if (this.#closed) error = new KvorumError('ERR_CLOSED', 'the node is closed');
+        else if (this.#closed) error = nodeClosed();
         else if (replica.trust.refusal !== null) error = replica.trust.refusal;
         else if (replica.loading || state.flushed.index < index) {
           if (env.now() < deadline) return;

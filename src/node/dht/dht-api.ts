@@ -1,5 +1,4 @@
 /** API of the DHT, `node.dht`: checks the arguments of callers, and adds the namespace to names. */
-import { Buffer } from 'node:buffer';
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import type { Contact, DhtTuning, QueryStep, SignedRecord } from '../../dht/index.ts';
 import { invalid, KvorumError } from '../../errors.ts';
@@ -201,10 +200,10 @@ function reportOf(name: string, { result, steps }: QueryOutcome, driver: DhtDriv
     peerId,
     name: peerName,
     addresses,
-    position: hex(id),
+    position: id.toHex(),
   });
   return {
-    target: hex(keyOf(name)),
+    target: keyOf(name).toHex(),
     outcome: result.outcome,
     cost: { ...result.cost, elapsedMs: rounded(result.cost.elapsedMs) },
     closest: result.closest.map(peerOf),
@@ -232,8 +231,4 @@ function recordOf({ value, seq, notAfter, peerId }: SignedRecord, driver: DhtDri
 /** Rounds to a hundredth of a millisecond. */
 function rounded(ms: number): number {
   return Math.round(ms * 100) / 100;
-}
-
-function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('hex');
 }

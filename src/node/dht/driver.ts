@@ -30,6 +30,7 @@ import type { Environment } from '../platform/env.ts';
 import type { Identity } from '../identity/identity.ts';
 import type { LinkPool } from '../peers/links.ts';
 import { Signatures } from '../identity/signatures.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 import { decodeNamedValue, encodeNamedValue, MAX_RECORD_BYTES, type NamedValue } from './named-value.ts';
 import { decodeDht, encodeDht } from './frames.ts';
 import { dhtIdOf, keyOf } from './names.ts';
@@ -326,7 +327,7 @@ export class DhtDriver {
     for (const [query, { reject, release }] of this.#waiting) {
       this.#core.cancel(query);
       release();
-      reject(closed());
+      reject(nodeClosed());
     }
     this.#waiting.clear();
   }
@@ -344,7 +345,7 @@ export class DhtDriver {
   // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
   async #query(start: Start, { signal, trace }: DriverQuery): Promise<QueryOutcome> {
     signal?.throwIfAborted();
-    if (this.#closed) throw closed();
+    if (this.#closed) throw nodeClosed();
     const query = start(this.#options.env.now());
     if (query === null) {
       // A refused query may still have left effects.
@@ -426,8 +427,4 @@ function optionsOf({ paths, trace, timeoutMs }: DriverQuery) {
     ...(trace !== undefined && { trace }),
     ...(timeoutMs !== undefined && { deadlineMs: timeoutMs }),
   };
-}
-
-function closed(): KvorumError {
-  return new KvorumError('ERR_CLOSED', 'the node is closed');
 }

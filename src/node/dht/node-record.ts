@@ -5,6 +5,7 @@
 import type { MemberRole } from '../../gossip/index.ts';
 import { LIMITS } from '../../dht/index.ts';
 import type { NodeCard } from '../../api/dht.ts';
+import { isText } from '../../transport/handshake/hello.ts';
 import { isAddress } from '../options/options.ts';
 
 const MAX_HTTP_CHARS = 512;
@@ -34,10 +35,6 @@ export function decodeNodeRecord(bytes: Uint8Array): NodeCard | null {
   if (http !== null && !isText(http, MAX_HTTP_CHARS)) return null;
   if (!Array.isArray(addresses) || addresses.length > LIMITS.addresses || !addresses.every(isReachable)) return null;
   return { id, name, role: role as MemberRole, addresses: [...(addresses as string[])], http };
-}
-
-function isText(value: unknown, limit: number): value is string {
-  return typeof value === 'string' && value.length <= limit;
 }
 
 function isReachable(value: unknown): boolean {

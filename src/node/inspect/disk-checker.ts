@@ -12,6 +12,7 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import { describeDamage, readSteps, verified, withRecord } from '../replica/repair/verified-snapshot.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { MemberPart } from '../types/member-part.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 
 /**
  * The check pauses nine times as long as it has worked. So it uses at most a tenth of the disk and
@@ -202,6 +203,6 @@ export class DiskChecker implements MemberPart {
   /** Ends a running check: its reader notices that the last report is missing. */
   close(): void {
     this.#isClosed = true;
-    if (this.#running !== null) this.#running.end = new KvorumError('ERR_CLOSED', 'the node is closed');
+    if (this.#running !== null) this.#running.end = nodeClosed();
   }
 }

@@ -1,7 +1,7 @@
 /** Ring buffer of the last steps of measured values. */
 import { STATS_COLUMNS, type StatsColumn, type StatsSeries, type StatsValues } from '../../api/inspect.ts';
 
-const WIDTH = STATS_COLUMNS.length;
+export const WIDTH = STATS_COLUMNS.length;
 
 /** Values in the order of `STATS_COLUMNS`; NaN for none. */
 export type Row = readonly number[];

@@ -1,12 +1,10 @@
 /** Messages by which members exchange their load. */
 import { isCount } from '../../base/count.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
-import { STATS_COLUMNS } from '../../api/inspect.ts';
 import type { RequestRate } from '../../api/request-rates.ts';
 import type { ReportedStatus } from './member-status.ts';
-import type { Row } from './series.ts';
+import { WIDTH, type Row } from './series.ts';
 
-const WIDTH = STATS_COLUMNS.length;
 const MAX_ROWS = 1000;
 
 export interface MemberSeries {

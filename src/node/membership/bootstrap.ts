@@ -16,7 +16,7 @@
  * Keep the handlers afterwards: a first member that starts later asks this node.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
-import { KvorumError, type ErrorCode } from '../../errors.ts';
+import { badConfig, KvorumError, type ErrorCode } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL, parseFeatureLevel } from '../../machine/feature-level.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
@@ -311,14 +311,15 @@ export class Bootstrap {
   #check(): void {
     const { name } = this.#options;
     if (!this.#initialCluster.some(([one]) => one === name)) {
-      throw bad(`this node is called ${name}, and the initial cluster has no member of that name`);
+      throw badConfig(`this node is called ${name}, and the initial cluster has no member of that name`);
     }
-    if (this.#initialCluster.length > MAX_MEMBERS) throw bad(`more than ${MAX_MEMBERS} initial members`);
+    if (this.#initialCluster.length > MAX_MEMBERS) throw badConfig(`more than ${MAX_MEMBERS} initial members`);
     const addresses = new Map<string, string>();
     for (const [one, address] of this.#initialCluster) {
       parseAddress(address);
       const other = addresses.get(address);
-      if (other !== undefined) throw bad(`the initial members ${other} and ${one} have the same address ${address}`);
+      if (other !== undefined)
+        throw badConfig(`the initial members ${other} and ${one} have the same address ${address}`);
       addresses.set(address, one);
     }
   }
@@ -423,10 +424,6 @@ export class Bootstrap {
 function abortReason(signal: AbortSignal | undefined): Error {
   const reason: unknown = signal?.reason;
   return reason instanceof Error ? reason : new Error('aborted');
-}
-
-function bad(message: string): KvorumError {
-  return new KvorumError('ERR_CONFIG', message);
 }
 
 /**

@@ -11,7 +11,7 @@ import { secretCredential } from '../options/secrets.ts';
 import { contactsOf, decodeJoin, encodeJoined, type Invitation, type JoinFrame } from './join-frames.ts';
 import { capacityOf, heapTooSmall } from '../replica/heap-plan.ts';
 import { fieldsOf, heapBytesOf } from '../peers/hello-fields.ts';
-import type { MemberChangeHandler } from './member-change-handler.ts';
+import { MAX_WAIT_MS, type MemberChangeHandler } from './member-change-handler.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 
 export interface JoinServerOptions {
@@ -31,7 +31,6 @@ export interface JoinServerOptions {
 
 /** Limit on nodes that join through this member at the same time. */
 const MAX_AT_A_TIME = 64;
-const MAX_WAIT_MS = 60_000;
 
 export class JoinServer {
   readonly #options: JoinServerOptions;

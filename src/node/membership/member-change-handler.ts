@@ -28,7 +28,7 @@ import type { MemberFacts } from './votes/vote-plan.ts';
  */
 const POLL_INTERVAL_MS = 5;
 /** Upper bound of the time that a call from another node can wait here. */
-const MAX_WAIT_MS = 60_000;
+export const MAX_WAIT_MS = 60_000;
 /**
  * Limit on the calls that wait at the leader, from all nodes. Each is checked every few
  * milliseconds.

@@ -43,7 +43,7 @@ export interface MemberResultFrame {
   readonly result: MemberChanged | null;
 }
 
-const MAX_TEXT = 300;
+export const MAX_TEXT = 300;
 
 export function encodeMemberCall({ bootEpoch, request, timeoutMs, operation }: MemberCallFrame): Uint8Array[] {
   const wait = Math.max(0, Math.ceil(timeoutMs));

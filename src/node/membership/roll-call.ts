@@ -93,9 +93,11 @@ export class RollCall {
     if (scope !== this.#scope) this.#calls.clear();
     this.#scope = scope;
     const key = voters.join();
-    const call = this.#calls.get(key) ?? { atMs: this.#options.now(), index: status.lastIndex, isOwnEntry: false };
-    this.#calls.set(key, call);
-    return call;
+    return this.#calls.getOrInsertComputed(key, () => ({
+      atMs: this.#options.now(),
+      index: status.lastIndex,
+      isOwnEntry: false,
+    }));
   }
 }
 

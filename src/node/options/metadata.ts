@@ -1,7 +1,7 @@
 /**
  * Metadata that the owner of a node gives it (`--metadata zone=b`): a few short strings by name.
  */
-import { KvorumError } from '../../errors.ts';
+import { badConfig } from '../../errors.ts';
 import { LIMITS } from '../../gossip/index.ts';
 
 export type Metadata = Readonly<Record<string, string>>;
@@ -18,16 +18,18 @@ export function encodeMetadata(metadata: Metadata): Uint8Array {
   if (names.length === 0) return new Uint8Array(0);
   for (const name of names) {
     if (!NAME.test(name)) {
-      throw bad(`a name in metadata is 1 to 63 letters, digits, '.', '_', '/' or '-', not ${JSON.stringify(name)}`);
+      throw badConfig(
+        `a name in metadata is 1 to 63 letters, digits, '.', '_', '/' or '-', not ${JSON.stringify(name)}`,
+      );
     }
     const value: unknown = metadata[name];
     if (typeof value !== 'string' || value.length > MAX_VALUE_CHARACTERS) {
-      throw bad(`metadata.${name} must be a string of at most ${MAX_VALUE_CHARACTERS} characters`);
+      throw badConfig(`metadata.${name} must be a string of at most ${MAX_VALUE_CHARACTERS} characters`);
     }
   }
   const bytes = encoder.encode(JSON.stringify(metadata));
   if (bytes.length > LIMITS.metadataBytes) {
-    throw bad(`metadata takes ${bytes.length} bytes, at most ${LIMITS.metadataBytes} are passed on`);
+    throw badConfig(`metadata takes ${bytes.length} bytes, at most ${LIMITS.metadataBytes} are passed on`);
   }
   return bytes;
 }
@@ -57,8 +59,4 @@ export function zoneIn(bytes: Uint8Array | undefined): string | null {
   if (bytes === undefined) return null;
   if (!zones.has(bytes)) zones.set(bytes, decodeMetadata(bytes)?.['zone']?.trim().toLowerCase() || null);
   return zones.get(bytes) ?? null;
-}
-
-function bad(message: string): KvorumError {
-  return new KvorumError('ERR_CONFIG', message);
 }

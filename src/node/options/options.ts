@@ -1,7 +1,7 @@
 /** Checks the options of `startNode()` and fills in defaults. */
 import { join } from 'node:path';
 import type { Registry } from 'prom-client';
-import { KvorumError, messageOf } from '../../errors.ts';
+import { badConfig, KvorumError, messageOf } from '../../errors.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import { parsePolicy, type AccessPolicy } from '../../machine/access/policy.ts';
 import { isWildcardHost } from '../../base/hosts.ts';
@@ -129,10 +129,6 @@ const ROLES = ['voter', 'learner', 'agent'] as const;
 /** Longest URL that gossip sends. */
 const MAX_URL_CHARACTERS = 256;
 
-function bad(message: string): KvorumError {
-  return new KvorumError('ERR_CONFIG', message);
-}
-
 export function isName(text: string): boolean {
   return NAME.test(text);
 }
@@ -152,10 +148,10 @@ function numbers<T extends { readonly [K in keyof T]?: number }>(
   for (const key of Object.keys(given ?? {}) as (keyof T)[]) {
     const value = given?.[key];
     if (value === undefined) continue;
-    if (!Object.hasOwn(bounds, key)) throw bad(`${what}.${String(key)} is not an option`);
+    if (!Object.hasOwn(bounds, key)) throw badConfig(`${what}.${String(key)} is not an option`);
     const [least, most] = bounds[key];
     if (typeof value !== 'number' || !Number.isInteger(value) || value < least || value > most) {
-      throw bad(`${what}.${String(key)} must be a whole number from ${least} to ${most}, not ${String(value)}`);
+      throw badConfig(`${what}.${String(key)} must be a whole number from ${least} to ${most}, not ${String(value)}`);
     }
     result[key] = value;
   }
@@ -169,23 +165,23 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   const derivesName = voters !== null && options.join !== undefined && options.name === undefined;
   const name = options.name ?? (derivesName ? 'unnamed' : 'n1');
   if (typeof name !== 'string' || !NAME.test(name)) {
-    throw bad(`name must be 1 to 63 letters, digits, '-', '_' or '.', not ${JSON.stringify(name)}`);
+    throw badConfig(`name must be 1 to 63 letters, digits, '-', '_' or '.', not ${JSON.stringify(name)}`);
   }
   const addresses = resolveJoin(name, options);
   const joins = addresses !== null && !isFirstMember(name, options);
   const initialCluster = resolveCluster(name, options, joins);
   const listen = options.listen ?? options.initialCluster?.[name] ?? null;
   if (listen !== null && !isAddress(listen, true)) {
-    throw bad(`listen must be HOST:PORT, not ${JSON.stringify(listen)}`);
+    throw badConfig(`listen must be HOST:PORT, not ${JSON.stringify(listen)}`);
   }
   if (options.tracer !== undefined && typeof (options.tracer as Partial<Tracer> | null)?.startSpan !== 'function') {
-    throw bad('tracer must be a Tracer of OpenTelemetry');
+    throw badConfig('tracer must be a Tracer of OpenTelemetry');
   }
   const { secret: given = null } = options;
   const secret = given === null || typeof given === 'function' ? given : () => given;
   if (secret !== null) checkSecrets(secret());
   if (secret === null && Object.keys(initialCluster).length > 1) {
-    throw bad('a cluster of more than one node needs a secret, the same on every node');
+    throw badConfig('a cluster of more than one node needs a secret, the same on every node');
   }
   const timing = numbers('timing', DEFAULT_TIMING, options.timing, TIMING_BOUNDS);
   const misfit = (rule: string): KvorumError => new KvorumError('ERR_CONFIG', rule, { details: { option: 'timing' } });
@@ -197,14 +193,14 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   const http = options.http === undefined || options.http === false ? null : options.http;
   if (http !== null && http.port !== undefined) {
     if (!Number.isInteger(http.port) || http.port < 0 || http.port > 65_535) {
-      throw bad(`http.port must be a port number, not ${String(http.port)}`);
+      throw badConfig(`http.port must be a port number, not ${String(http.port)}`);
     }
   }
   if (http?.hostNames !== undefined && !isStringList(http.hostNames)) {
-    throw bad('http.hostNames must be a list of host names');
+    throw badConfig('http.hostNames must be a list of host names');
   }
   if (http?.cells !== undefined && !(Array.isArray(http.cells) && http.cells.every(isStringList))) {
-    throw bad('http.cells must be a list with the URLs of each cell');
+    throw badConfig('http.cells must be a list with the URLs of each cell');
   }
   numbers<{ watchProgressMs?: number }>('http', {}, { watchProgressMs: http?.watchProgressMs }, PROGRESS_BOUNDS);
   if (http?.tls?.clientCaFile !== undefined) checkClientCertificates(http, options);
@@ -244,15 +240,15 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
 
 function resolveVoters({ voters, ephemeral, role, join, initialCluster }: NodeOptions): number | null {
   if (ephemeral === true && voters === undefined)
-    throw bad('ephemeral needs voters, such as 5: without that option, a member that stops keeps its vote');
+    throw badConfig('ephemeral needs voters, such as 5: without that option, a member that stops keeps its vote');
   if (voters === undefined) return null;
   if (!VOTER_COUNTS.some((count) => count === voters))
-    throw bad(
+    throw badConfig(
       `voters must be 3, 5, 7 or 9, not ${typeof voters === 'string' ? `the text "${String(voters)}"` : String(voters)}`,
     );
-  if (role === 'agent') throw bad('an agent has no vote: give voters to the members');
+  if (role === 'agent') throw badConfig('an agent has no vote: give voters to the members');
   if (join === undefined && initialCluster === undefined)
-    throw bad('voters needs join or initialCluster, or each instance would be a cluster of its own');
+    throw badConfig('voters needs join or initialCluster, or each instance would be a cluster of its own');
   return voters;
 }
 
@@ -263,32 +259,35 @@ export function withName(options: ResolvedOptions, name: string): ResolvedOption
 
 /** Refuses settings under which another caller would get the permissions of a certificate. */
 function checkClientCertificates({ corsOrigin }: HttpOptions, { role }: NodeOptions): void {
-  if (role === 'agent') throw bad('an agent cannot check client certificates: let their holders call members');
+  if (role === 'agent') throw badConfig('an agent cannot check client certificates: let their holders call members');
   if (corsOrigin !== '*') return;
-  throw bad('with the CORS origin *, any web page could use the client certificate of a browser: name one origin');
+  throw badConfig(
+    'with the CORS origin *, any web page could use the client certificate of a browser: name one origin',
+  );
 }
 
 function resolvePolicy({ initialPolicy, role, secret, join }: NodeOptions): AccessPolicy | null {
   if (initialPolicy === undefined) return null;
-  if (role === 'agent') throw bad('an agent has no access policy: give initialPolicy to the members');
+  if (role === 'agent') throw badConfig('an agent has no access policy: give initialPolicy to the members');
   // A node that joins with a token receives the secret.
-  if (secret === undefined && join === undefined) throw bad('initialPolicy needs a secret, which signs access tokens');
+  if (secret === undefined && join === undefined)
+    throw badConfig('initialPolicy needs a secret, which signs access tokens');
   try {
     return parsePolicy(initialPolicy);
   } catch (error) {
-    throw bad(`initialPolicy: ${messageOf(error)}`);
+    throw badConfig(`initialPolicy: ${messageOf(error)}`);
   }
 }
 
 function resolveAudit({ auditLog, audit, logger }: NodeOptions): ResolvedOptions['auditLog'] {
   // Programs in JavaScript can pass anything.
-  if (audit !== undefined && !['changes', 'writes'].includes(audit)) throw bad('audit must be changes or writes');
+  if (audit !== undefined && !['changes', 'writes'].includes(audit)) throw badConfig('audit must be changes or writes');
   if (auditLog === undefined) {
     if (audit === undefined) return null;
-    throw bad('audit needs auditLog, which is missing');
+    throw badConfig('audit needs auditLog, which is missing');
   }
-  if (typeof auditLog !== 'string' || auditLog === '') throw bad('auditLog must be the path of a file, or -');
-  if (auditLog === '-' && logger === undefined) throw bad('auditLog - needs a logger, which is missing');
+  if (typeof auditLog !== 'string' || auditLog === '') throw badConfig('auditLog must be the path of a file, or -');
+  if (auditLog === '-' && logger === undefined) throw badConfig('auditLog - needs a logger, which is missing');
   return { file: auditLog, hasWrites: audit === 'writes' };
 }
 
@@ -300,7 +299,8 @@ function resolveGossip(given: PartialOptions<GossipTiming> | undefined): Partial
   const gossip = numbers<Partial<GossipTiming>>('gossip', {}, given, GOSSIP_BOUNDS);
   const { probeIntervalMs = DEFAULT_SETTINGS.probeIntervalMs, probeTimeoutMs = DEFAULT_SETTINGS.probeTimeoutMs } =
     gossip;
-  if (probeTimeoutMs >= probeIntervalMs) throw bad('gossip.probeTimeoutMs must be less than gossip.probeIntervalMs');
+  if (probeTimeoutMs >= probeIntervalMs)
+    throw badConfig('gossip.probeTimeoutMs must be less than gossip.probeIntervalMs');
   return gossip;
 }
 
@@ -316,27 +316,31 @@ function isFirstMember(name: string, { initialCluster, replaces }: NodeOptions):
 function resolveJoin(name: string, options: NodeOptions): readonly string[] | null {
   const { join, role, replaces, joinToken, advertise } = options;
   if (advertise !== undefined && !isAddress(advertise, false)) {
-    throw bad(`advertise must be HOST:PORT, not ${JSON.stringify(advertise)}`);
+    throw badConfig(`advertise must be HOST:PORT, not ${JSON.stringify(advertise)}`);
   }
   if (join === undefined) {
-    if (role !== undefined && role !== 'voter') throw bad(`role ${role} is for a node that joins a cluster: give join`);
-    if (replaces !== undefined) throw bad('replaces is for a node that joins a cluster: give join');
-    if (joinToken !== undefined) throw bad('joinToken is for a node that joins a cluster: give join');
+    if (role !== undefined && role !== 'voter')
+      throw badConfig(`role ${role} is for a node that joins a cluster: give join`);
+    if (replaces !== undefined) throw badConfig('replaces is for a node that joins a cluster: give join');
+    if (joinToken !== undefined) throw badConfig('joinToken is for a node that joins a cluster: give join');
     return null;
   }
   if (!Array.isArray(join) || join.length === 0 || join.length > MAX_JOIN_ADDRESSES) {
-    throw bad(`join must be a list of 1 to ${MAX_JOIN_ADDRESSES} addresses`);
+    throw badConfig(`join must be a list of 1 to ${MAX_JOIN_ADDRESSES} addresses`);
   }
   for (const address of join as unknown[]) {
     if (typeof address !== 'string' || !isAddress(address, false)) {
-      throw bad(`join must be a list of HOST:PORT, not ${JSON.stringify(address)}`);
+      throw badConfig(`join must be a list of HOST:PORT, not ${JSON.stringify(address)}`);
     }
   }
-  if (role !== undefined && !ROLES.includes(role)) throw bad(`role must be one of ${ROLES.join(', ')}, not ${role}`);
+  if (role !== undefined && !ROLES.includes(role))
+    throw badConfig(`role must be one of ${ROLES.join(', ')}, not ${role}`);
   if (replaces !== undefined && (typeof replaces !== 'string' || replaces === ''))
-    throw bad('replaces must be the id or name of a member');
+    throw badConfig('replaces must be the id or name of a member');
   if (role !== undefined && role !== 'voter' && isFirstMember(name, options)) {
-    throw bad(`role ${role} is for a node that joins a cluster, and initialCluster names ${name} as a first member`);
+    throw badConfig(
+      `role ${role} is for a node that joins a cluster, and initialCluster names ${name} as a first member`,
+    );
   }
   return join;
 }
@@ -346,7 +350,7 @@ function resolveUrl(text: string): string {
   const url = URL.parse(text);
   const isBase = url !== null && url.search === '' && url.hash === '' && url.username === '' && url.password === '';
   if (!isBase || !/^https?:$/u.test(url.protocol) || isWildcardHost(url.hostname) || text.length > MAX_URL_CHARACTERS) {
-    throw bad(`http.advertise must be a URL such as http://10.0.0.5:7101, not ${JSON.stringify(text)}`);
+    throw badConfig(`http.advertise must be a URL such as http://10.0.0.5:7101, not ${JSON.stringify(text)}`);
   }
   return (url.origin + url.pathname).replace(/\/+$/u, '');
 }
@@ -357,19 +361,19 @@ function resolveCluster(name: string, options: NodeOptions, joins: boolean): Rea
   const entries = Object.entries(options.initialCluster);
   const seen = new Map<string, string>();
   for (const [member, address] of entries) {
-    if (!NAME.test(member)) throw bad(`initialCluster: ${JSON.stringify(member)} is not a name`);
+    if (!NAME.test(member)) throw badConfig(`initialCluster: ${JSON.stringify(member)} is not a name`);
     if (typeof address !== 'string' || !isAddress(address, entries.length === 1)) {
-      throw bad(`initialCluster.${member} must be HOST:PORT, not ${JSON.stringify(address)}`);
+      throw badConfig(`initialCluster.${member} must be HOST:PORT, not ${JSON.stringify(address)}`);
     }
     const other = seen.get(address);
     if (other !== undefined && !address.endsWith(':0'))
-      throw bad(`initialCluster: ${other} and ${member} have the same address ${address}`);
+      throw badConfig(`initialCluster: ${other} and ${member} have the same address ${address}`);
     seen.set(address, member);
   }
   if (joins) return { [name]: options.initialCluster[name] ?? options.listen ?? '127.0.0.1:0' };
   if (!Object.hasOwn(options.initialCluster, name)) {
     const names = entries.map(([member]) => member).join(', ') || 'nobody';
-    throw bad(`initialCluster does not name this node, ${name}: it has ${names}. To join these, give join too`);
+    throw badConfig(`initialCluster does not name this node, ${name}: it has ${names}. To join these, give join too`);
   }
   return options.initialCluster;
 }

@@ -30,8 +30,7 @@ const parsed = new WeakMap<Hello, ParsedFields>();
 
 /** Parses a Hello once. A malformed field counts as absent. */
 export function fieldsOf(hello: Hello): ParsedFields {
-  if (!parsed.has(hello)) parsed.set(hello, parse(hello));
-  return parsed.get(hello)!;
+  return parsed.getOrInsertComputed(hello, parse);
 }
 
 function parse({ clusterId, extra }: Hello): ParsedFields {

@@ -17,6 +17,7 @@ import { ownName } from '../identity/own-record.ts';
 import { withName, type ResolvedOptions } from '../options/options.ts';
 import { processId, type Platform } from '../platform/platform.ts';
 import type { AuditTrail } from '../../api/audit.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 import type { NodeServer } from '../types/server.ts';
 import { ownVersions } from '../types/versions.ts';
 import { ClusterClock } from './cluster-clock.ts';
@@ -188,7 +189,7 @@ export class PeerRuntime {
 
   /** As `closePort`, for good: it also ends the waits of callers, and flushes the audit log. */
   async closePeers(): Promise<void> {
-    this.budget.close(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    this.budget.close(nodeClosed());
     await this.closePort();
     await this.audit?.flushed();
   }

@@ -148,9 +148,7 @@ export class Dialer {
 
   /** Progress of the large frames from this address. All answers of a link wait behind them. */
   inflowOf(address: string): Inflow {
-    let inflow = this.#inflows.get(address);
-    if (inflow === undefined) this.#inflows.set(address, (inflow = { arrivedAt: -Infinity }));
-    return inflow;
+    return this.#inflows.getOrInsert(address, { arrivedAt: -Infinity });
   }
 
   /**

@@ -59,12 +59,7 @@ const encoded = new WeakMap<WatchBatch, Uint8Array>();
 
 /** Encodes msgpack [revision, more to come?, event, …]: a batch, or one of its parts. */
 export function encodeBatch(batch: WatchBatch, more: boolean): Uint8Array {
-  let bytes = encoded.get(batch);
-  if (bytes === undefined) {
-    bytes = pack([batch.revision, more, ...batch.events.map(encodeEvent)]);
-    encoded.set(batch, bytes);
-  }
-  return bytes;
+  return encoded.getOrInsertComputed(batch, () => pack([batch.revision, more, ...batch.events.map(encodeEvent)]));
 }
 
 /** Encodes [revision, null]: the reader asks for the parts of this batch with `watchPart`. */

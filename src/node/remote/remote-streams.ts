@@ -199,8 +199,7 @@ export class RemoteWatch extends Inbox<WatchBatch> implements Watch {
 
   async #readPart(revision: number, position: number): Promise<BatchPart> {
     const { requester } = this;
-    const calls = partCalls.get(requester) ?? [];
-    partCalls.set(requester, calls);
+    const calls = partCalls.getOrInsert(requester, []);
     const before = calls.length === MAX_PART_CALLS ? calls.shift() : undefined;
     const ended = Promise.withResolvers<void>();
     calls.push(ended.promise);

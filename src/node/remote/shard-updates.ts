@@ -11,12 +11,7 @@ const encoded = new WeakMap<ShardMap, Uint8Array>();
 
 /** Encodes a whole map (without `since` and `left`), or an update of a watch. */
 export function encodeShardMap(map: ShardMap | ShardUpdate): Uint8Array {
-  let bytes = encoded.get(map);
-  if (bytes === undefined) {
-    bytes = pack(fieldsOf(map));
-    encoded.set(map, bytes);
-  }
-  return bytes;
+  return encoded.getOrInsertComputed(map, () => pack(fieldsOf(map)));
 }
 
 function fieldsOf(map: ShardMap | ShardUpdate): unknown[] {

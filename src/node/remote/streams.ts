@@ -229,8 +229,7 @@ export function partGone(): KvorumError {
 
 /** Batches in the next frame. */
 function sharedOf(outlet: Outlet): Map<WatchBatch, Shared> {
-  let batches = shared.get(outlet);
-  if (batches === undefined) shared.set(outlet, (batches = new Map()));
+  const batches = shared.getOrInsertComputed(outlet, () => new Map());
   if (batches.size > 0) {
     const [first] = batches.values();
     if (first!.flush !== outlet.flushes) batches.clear();

@@ -159,8 +159,7 @@ export class ReplicaComparison implements MemberPart {
   }
 
   #keep(id: NodeId, index: number, digests: Digests): void {
-    const kept = this.#digests.get(id) ?? new Map<number, Digests>();
-    this.#digests.set(id, kept);
+    const kept = this.#digests.getOrInsert(id, new Map());
     kept.set(index, digests);
     if (kept.size > KEPT) kept.delete(kept.keys().next().value as number);
   }

@@ -7,7 +7,7 @@
  * entries, and answers. Messages that vouch for a write leave after it.
  */
 import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
-import { invariant, KvorumError } from '../../errors.ts';
+import { invariant, type KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../machine/types.ts';
 import type {
@@ -23,6 +23,7 @@ import type {
 } from '../../raft/types.ts';
 import type { ReplicaStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
+import { nodeClosed } from '../types/node-closed.ts';
 import type { PlacesFrame, ProposeFrame, ResultFrame } from './forwarding.ts';
 import { IndexInvariants } from './index-invariants.ts';
 import { Applier } from './pacing/applier.ts';
@@ -322,7 +323,7 @@ export class Replica {
 
   propose(proposal: Proposal): void {
     if (this.#closed) {
-      proposal.done(new KvorumError('ERR_CLOSED', 'the node is closed'), null);
+      proposal.done(nodeClosed(), null);
       return;
     }
     this.#proposals.add(proposal);
@@ -335,7 +336,7 @@ export class Replica {
    */
   read(read: PendingRead, isStale = false): void {
     if (this.#closed) {
-      read.done(new KvorumError('ERR_CLOSED', 'the node is closed'));
+      read.done(nodeClosed());
       return;
     }
     if (this.trust.refusal !== null) return read.done(this.trust.refusal);
@@ -345,7 +346,7 @@ export class Replica {
 
   /** Runs a read of the local state when memory and time allow it. */
   readLong<T>(read: LongRead<T>): void {
-    if (this.#closed) return read.reject(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    if (this.#closed) return read.reject(nodeClosed());
     if (this.trust.refusal !== null) return read.reject(this.trust.refusal);
     this.#longReads.add(read);
     this.#options.wake();

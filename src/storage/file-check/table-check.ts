@@ -7,6 +7,7 @@
  *     block   contents · type u8 · crc32c u32 (masked, over contents and type)
  */
 import type { FileHandle } from 'node:fs/promises';
+import { NO_BYTES } from '../../base/bytes.ts';
 import { readU32LE } from '../bytes.ts';
 import { crc32c, unmask } from '../crc32c.ts';
 import { BlockCursor } from '../leveldb/block-cursor.ts';
@@ -22,7 +23,6 @@ const MAGIC = Buffer.from('57fb808b247547db', 'hex');
 export const TRAILER_BYTES = 5;
 const COMPRESSION = { none: 0, snappy: 1 } as const;
 const PUT = 1;
-const NOTHING = new Uint8Array(0);
 /** Limit of a decompressed block, which has at least one record. */
 const MAX_BLOCK_BYTES = 1024 * 1024 * 1024;
 
@@ -66,7 +66,7 @@ export async function* checkTable(file: FileHandle, size: number): AsyncGenerato
   yield { bytes: index.size + TRAILER_BYTES, records: 0 };
 
   // The keys of a damaged block are unknown, so its report names the record before it.
-  let [lastKey, lastValue]: readonly [Uint8Array, Uint8Array] = [NOTHING, NOTHING];
+  let [lastKey, lastValue]: readonly [Uint8Array, Uint8Array] = [NO_BYTES, NO_BYTES];
   for (let from = 0; from < blocks.length;) {
     const part = neighbours(blocks, from);
     let records = 0;

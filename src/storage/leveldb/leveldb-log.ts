@@ -8,7 +8,7 @@
  * bytes of a block, which are zero.
  */
 import { crc32c, unmask } from '../crc32c.ts';
-import { readU32LE } from '../bytes.ts';
+import { isZero, readU32LE } from '../bytes.ts';
 
 const BLOCK = 32 * 1024;
 const HEADER = 7;
@@ -121,11 +121,6 @@ function physicalAt(file: Uint8Array, at: number): Physical | string {
   if (end > file.length) return 'the file ends within a record';
   if (crc32c(file, at + 6, end) !== unmask(readU32LE(file, at))) return 'a checksum does not match';
   return { type, length };
-}
-
-function isZero(file: Uint8Array, from: number): boolean {
-  for (let at = from; at < file.length; at++) if (file[at] !== 0) return false;
-  return true;
 }
 
 /**

@@ -132,9 +132,3 @@ export function nextRecord(file: Uint8Array, from: number, mark: number): number
   }
   return null;
 }
-
-export function isZero(file: Uint8Array, from: number): boolean {
-  if (from >= file.length) return true;
-  // All bytes are equal if each equals its successor. Native code compares them.
-  return file[from] === 0 && Buffer.compare(file.subarray(from, -1), file.subarray(from + 1)) === 0;
-}

@@ -7,13 +7,14 @@
  *
  * The last record is written again, because it may be in the memory of the system only.
  */
+import { isZero } from '../bytes.ts';
 import { decodeLink, follows, type ChainLink } from '../chain.ts';
 import { KIND } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { LogContent, LogEngine, newFile, type LogEngineOptions, type LogFile } from './log-engine.ts';
 import { fileName, type LogFileName, type LogFiles } from './log-files.ts';
 import { LogFileReader } from './log-file-reader.ts';
-import { RECORD_TYPE, decodeRecord, isZero, nextRecord, type DecodedRecord } from './log-record.ts';
+import { RECORD_TYPE, decodeRecord, nextRecord, type DecodedRecord } from './log-record.ts';
 
 interface Found {
   readonly content: LogContent;

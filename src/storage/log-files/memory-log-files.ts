@@ -83,8 +83,7 @@ export class MemoryLogFiles implements LogFiles {
   write(name: LogFileName, at: number, parts: readonly Uint8Array[], callback: (error: Error | null) => void): void {
     const data = Buffer.concat(parts);
     const apply = (survives?: (sector: number) => boolean): void => {
-      const file = this.#files.get(name.number) ?? { name, bytes: new Uint8Array(0), lastWriteAt: 0 };
-      this.#files.set(name.number, file);
+      const file = this.#files.getOrInsert(name.number, { name, bytes: new Uint8Array(0), lastWriteAt: 0 });
       file.lastWriteAt = at;
       writeSectors(file, at, data, survives);
     };

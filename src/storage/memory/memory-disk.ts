@@ -6,6 +6,7 @@
  * one engine holds all, as in format 2.
  */
 import sortedBTree from 'sorted-btree';
+import { NO_BYTES } from '../../base/bytes.ts';
 import { KvorumError, invariant } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
 import { MemoryLogFiles, type LogWrite } from '../log-files/memory-log-files.ts';
@@ -350,8 +351,6 @@ class MemoryBatch implements EngineBatch {
   }
 }
 
-const NO_VALUE = new Uint8Array(0);
-
 class MemoryIterator implements EngineIterator {
   readonly #tree: Tree;
   #records: IterableIterator<[string, EngineRecord]>;
@@ -376,7 +375,7 @@ class MemoryIterator implements EngineIterator {
       // In reverse order the bound itself comes first, but does not belong to the range.
       if (key === this.#to) continue;
       if (key < this.#from || key > this.#to) break;
-      found.push(this.#keysOnly ? [record[0], NO_VALUE] : record);
+      found.push(this.#keysOnly ? [record[0], NO_BYTES] : record);
     }
     return Promise.resolve(found);
   }

@@ -1,6 +1,7 @@
 /** Finds the state in the remains of a damaged database. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
+import { NO_BYTES } from '../../base/bytes.ts';
 import { byteString } from '../bytes.ts';
 import { DATABASE } from '../directory/directory-marker.ts';
 import { damageOf } from '../file-check/record-check.ts';
@@ -34,8 +35,6 @@ export interface StateRemains {
   readonly lost: readonly LostRange[];
   readonly findings: readonly string[];
 }
-
-const NOTHING = new Uint8Array(0);
 
 /**
  * `logBase`: index before the first entry of the log. If the state before the damage of a
@@ -100,7 +99,7 @@ function readPart(path: string, at: number, length: number): Uint8Array {
     return bytes.subarray(0, readSync(file, bytes, 0, length, at));
   } catch (error) {
     if (!isLoss(error)) throw error;
-    return NOTHING;
+    return NO_BYTES;
   } finally {
     if (file !== null) closeSync(file);
   }

@@ -9,6 +9,7 @@
  */
 import type { Connection, Stream } from '@libp2p/interface';
 import { readU32BE } from '../../base/bytes.ts';
+import { TAG_BYTES } from './noise-framing.ts';
 import { isFlowing, isMuxed, isWritable, muxerOf } from './stream-internals.ts';
 import type { Bytes, Muxer, MuxedStream } from './stream-internals.ts';
 
@@ -16,7 +17,6 @@ import type { Bytes, Muxer, MuxedStream } from './stream-internals.ts';
 const HEADER_BYTES = 12;
 /** State of a yamux stream whose frames need no flags. */
 const ESTABLISHED = 3;
-const TAG_BYTES = 16;
 
 interface Reader {
   readonly stream: MuxedStream;

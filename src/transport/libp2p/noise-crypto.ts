@@ -21,11 +21,7 @@ const keys = new WeakMap<Uint8Array, KeyObject>();
  * every message.
  */
 function keyObject(key: Uint8Array): Uint8Array {
-  let object = keys.get(key);
-  if (object === undefined) {
-    object = createSecretKey(key);
-    keys.set(key, object);
-  }
+  const object = keys.getOrInsertComputed(key, createSecretKey);
   // libp2p passes the key on to createCipheriv, which accepts both; its type allows only bytes.
   return object as unknown as Uint8Array;
 }

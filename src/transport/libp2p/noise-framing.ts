@@ -10,7 +10,7 @@ import { Uint8ArrayList } from 'uint8arraylist';
 type Bytes = Parameters<MessageStream['send']>[0];
 
 const LENGTH_BYTES = 2;
-const TAG_BYTES = 16;
+export const TAG_BYTES = 16;
 const MAX_PLAINTEXT_BYTES = 65_535 - TAG_BYTES;
 
 /** Mean size from which pieces are not joined. A copy costs more than a further call of OpenSSL. */

@@ -161,8 +161,6 @@ export class CallerLimiter implements CallerLimits {
 
   #countRefusal(principal: string, reason: LimitReason): void {
     const name = this.#limited.has(principal) || this.#limited.size < MAX_PRINCIPALS ? principal : OTHER_PRINCIPALS;
-    let counts = this.#limited.get(name);
-    if (counts === undefined) this.#limited.set(name, (counts = { rate: 0, requests: 0, connections: 0, streams: 0 }));
-    counts[reason]++;
+    this.#limited.getOrInsert(name, { rate: 0, requests: 0, connections: 0, streams: 0 })[reason]++;
   }
 }

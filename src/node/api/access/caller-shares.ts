@@ -40,9 +40,7 @@ export class CallerShares {
    */
   of(caller: Principal | null, from: string): CallerShare {
     const key = callerKey(caller, from);
-    let share = this.#shares.get(key);
-    if (share === undefined) this.#shares.set(key, (share = { key, connections: 0, requests: 0 }));
-    return share;
+    return this.#shares.getOrInsert(key, { key, connections: 0, requests: 0 });
   }
 
   /** Counts a request of any kind for the rates by principal. */

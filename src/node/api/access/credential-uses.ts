@@ -3,13 +3,11 @@
  * on, so that their end can be announced. The cluster stores neither, so only their use shows this.
  */
 import { isReplaced, stageOf, warnAfterMs, type CredentialEnd, type Lifetime } from '../../../base/credential-ends.ts';
+import { MAX_PRINCIPALS } from '../../../machine/access/policy.ts';
+import { KEEP_MS } from './token-uses.ts';
 
-/** Time after which a use is forgotten: jobs that run once a week are still listed. */
-const KEEP_MS = 8 * 86_400_000;
 /** Time for which an expired credential is listed after a caller has tried it. */
 const KEEP_EXPIRED_MS = 600_000;
-/** As many as a policy can have. The least recent one is forgotten first. */
-const MAX_PRINCIPALS = 1000;
 const MAX_OF_PRINCIPAL = 16;
 
 interface Use extends Lifetime {

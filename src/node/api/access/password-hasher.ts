@@ -74,9 +74,8 @@ export class PasswordHasher {
       return Promise.reject(new KvorumError('ERR_OVERLOADED', message));
     }
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    const queue = this.#queues.get(from) ?? [];
+    const queue = this.#queues.getOrInsert(from, []);
     queue.push(async () => (signal?.aborted === true ? reject(signal.reason) : await task().then(resolve, reject)));
-    this.#queues.set(from, queue);
     if (this.#waiting++ === 0) void this.#work();
     return promise;
   }

@@ -5,7 +5,7 @@
 import type { OldSecretUse } from '../../../api/access.ts';
 
 /** Time after which a use is forgotten: jobs that run once a week are still listed. */
-const KEEP_MS = 8 * 86_400_000;
+export const KEEP_MS = 8 * 86_400_000;
 /** Limit on the principals of each secret. The least recent use is forgotten first. */
 const MAX_PRINCIPALS = 10_000;
 
@@ -20,8 +20,7 @@ export class TokenUses {
   readonly #uses = new Map<string, Map<string, number>>();
 
   record(secret: string, principal: string, nowMs: number): void {
-    let uses = this.#uses.get(secret);
-    if (uses === undefined) this.#uses.set(secret, (uses = new Map<string, number>()));
+    const uses = this.#uses.getOrInsertComputed(secret, () => new Map());
     uses.delete(principal);
     uses.set(principal, nowMs);
     if (uses.size > MAX_PRINCIPALS) uses.delete(uses.keys().next().value!);

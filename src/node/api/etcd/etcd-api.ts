@@ -21,6 +21,7 @@ import { HistoryHasher } from '../../../kv/versions/history-hash.ts';
 import { needsOf } from '../../../machine/access/needs.ts';
 import { ETCD_FEATURE_LEVEL } from '../../../machine/feature-level.ts';
 import { faultOf, MAX_CHOSEN_TTL_MS } from '../../../machine/limits.ts';
+import { nodeClosed } from '../../types/node-closed.ts';
 import { admitToShared } from '../access/permission.ts';
 import { checkCount, checkLeaseId } from '../argument-checks.ts';
 import { typed, written } from '../command-results.ts';
@@ -137,7 +138,7 @@ export class EtcdApi implements EtcdCalls {
       await this.#calls.budget.turn();
       await this.#calls.confirm({ consistency: 'stale' });
       signal?.throwIfAborted();
-      if (this.#closed.aborted) throw new KvorumError('ERR_CLOSED', 'the node is closed');
+      if (this.#closed.aborted) throw nodeClosed();
       // A snapshot may have replaced the store. The history of the new one is the same.
       const { kv } = this.#calls.machine;
       kv.checkRevision(revision);

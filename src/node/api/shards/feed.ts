@@ -36,8 +36,7 @@ export class ShardFeed {
 
   /** Calls `changed` whenever the space has changed, until the returned function is called. */
   subscribe(space: string, changed: () => void): () => void {
-    const followers = this.#followers.get(space) ?? new Set();
-    this.#followers.set(space, followers);
+    const followers = this.#followers.getOrInsert(space, new Set());
     followers.add(changed);
     return () => {
       followers.delete(changed);
@@ -136,11 +135,7 @@ function ownershipsOf(space: Space): Ownerships {
   const byLease = new Map<number, { owned: ShardOwnership[]; draining: ShardOwnership[] }>();
   for (const [shard, { owner, token, drainVersion }] of space.shards.entries()) {
     if (owner === 0) continue;
-    let of = byLease.get(owner);
-    if (of === undefined) {
-      of = { owned: [], draining: [] };
-      byLease.set(owner, of);
-    }
+    const of = byLease.getOrInsertComputed(owner, () => ({ owned: [], draining: [] }));
     (drainVersion === 0 ? of.owned : of.draining).push({ shard, token });
   }
   return { version: space.record.version, byLease };

@@ -6,10 +6,9 @@
  */
 import { KvorumError } from '../../../errors.ts';
 import type { Ownership, ShardEffect } from '../../../shard/types.ts';
-import type { RequestHandler } from '../request-handler.ts';
+import { JOB_TIMEOUT_MS, type RequestHandler } from '../request-handler.ts';
 import type { StateClock } from '../../replica/state-clock.ts';
 
-const PROPOSAL_TIMEOUT_MS = 4000;
 /** Limit on the shards in one command. */
 const MAX_REVOKED = 4096;
 
@@ -110,7 +109,7 @@ export class ShardKeeper {
       calls
         .propose(
           { type: 'shardsRevoke', term, space: name, shards: due.slice(0, MAX_REVOKED) },
-          { timeoutMs: PROPOSAL_TIMEOUT_MS },
+          { timeoutMs: JOB_TIMEOUT_MS },
         )
         .catch((error: unknown) => this.#failed(error))
         .finally(() => {
@@ -126,7 +125,7 @@ export class ShardKeeper {
     if (spaces.length === 0) return;
     this.#isBalancing = true;
     this.#options.calls
-      .propose({ type: 'shardsBalance', term, spaces }, { timeoutMs: PROPOSAL_TIMEOUT_MS })
+      .propose({ type: 'shardsBalance', term, spaces }, { timeoutMs: JOB_TIMEOUT_MS })
       .then(() => {
         if (this.#term === term) for (const name of spaces) this.#look(name);
       })

@@ -90,7 +90,5 @@ function weightOfEvent({ entry, prev = null }: WatchEvent): number {
 const weights = new WeakMap<WatchBatch, number>();
 
 function weightOfBatch(batch: WatchBatch): number {
-  const weight = weights.get(batch) ?? weightOfEvents(batch.events);
-  weights.set(batch, weight);
-  return weight;
+  return weights.getOrInsertComputed(batch, ({ events }) => weightOfEvents(events));
 }

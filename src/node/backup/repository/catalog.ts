@@ -77,7 +77,7 @@ export async function listBackups(repository: Repository): Promise<ListedBackup[
     const backup = parseName(name);
     const [, claimed, kind, id] = CLAIM.exec(name) ?? [];
     if (backup !== null) backups.push(backup);
-    else if (id !== undefined) claims.set(`${kind} ${claimed}`, [...(claims.get(`${kind} ${claimed}`) ?? []), id]);
+    else if (id !== undefined) claims.getOrInsert(`${kind} ${claimed}`, []).push(id);
     else if (name.endsWith(`.kvorum${CHECKSUM}`) || name.endsWith(`.kvorum${FINAL}`)) others.add(name);
   }
   return backups

@@ -46,8 +46,8 @@ export const machine = inArea('machine', [
     name: 'delete-does-not-remove',
     file: KV,
     about: 'A key that was deleted is not there any more.',
-    find: 'this.history.add(version, null, NO_VALUE);\n    this.index.putFound(version);',
-    replace: 'this.history.add(version, null, NO_VALUE);',
+    find: 'this.history.add(version, null, NO_BYTES);\n    this.index.putFound(version);',
+    replace: 'this.history.add(version, null, NO_BYTES);',
   },
   {
     name: 'revision-not-counted',

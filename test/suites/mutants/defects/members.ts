@@ -241,8 +241,8 @@ export const members = inArea('members', [
     name: 'roll-call-without-an-entry',
     file: 'src/node/membership/roll-call.ts',
     about: 'A voter proves its disk by an entry that was appended for the change.',
-    find: 'isOwnEntry: false };',
-    replace: 'isOwnEntry: true };',
+    find: 'isOwnEntry: false,',
+    replace: 'isOwnEntry: true,',
   },
   {
     name: 'unlinked-voter-is-fit',
