@@ -16,6 +16,9 @@ import type { LogStore } from './types.ts';
 import type { BatchWriter, WriteQueue } from './write-queue.ts';
 
 const FRESH: HardState = { term: 0, vote: null, commit: 0 };
+/** Nearly every batch has these keys. */
+const HARD_STATE_KEY = smallKey(KIND.hardState);
+const META_KEY = smallKey(KIND.logMeta);
 
 interface TermRun {
   readonly start: number;
@@ -131,7 +134,7 @@ export class StoredLog implements LogStore, BatchWriter {
 
   setHardState(hardState: HardState): void {
     this.#hardState = hardState;
-    this.#queue.put(smallKey(KIND.hardState), encodeValue([hardState.term, hardState.vote, hardState.commit]));
+    this.#queue.put(HARD_STATE_KEY, encodeValue([hardState.term, hardState.vote, hardState.commit]));
   }
 
   setConfigurations(configurations: readonly IndexedConfiguration[]): void {
@@ -176,10 +179,7 @@ export class StoredLog implements LogStore, BatchWriter {
     this.#joined = false;
     if (!this.#metaDirty) return;
     this.#metaDirty = false;
-    this.#queue.put(
-      smallKey(KIND.logMeta),
-      encodeNumbers(this.#compactedIndex, this.#compactedTerm, this.#last, this.#sizes.total),
-    );
+    this.#queue.put(META_KEY, encodeNumbers(this.#compactedIndex, this.#compactedTerm, this.#last, this.#sizes.total));
   }
 
   written(number: number): void {
