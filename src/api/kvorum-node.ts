@@ -430,7 +430,7 @@ export interface ClusterInfo {
   readonly lineId?: string;
   /**
    * True if the cluster has its state from another cluster, by a restore, recovery, resumption or
-   * import. False if it began empty. Absent on nodes before 0.10.0, and before the node has joined.
+   * import. False if it began empty. Absent before the node has joined.
    */
   readonly isRestored?: boolean;
   /** Name of the responding node. */

@@ -161,14 +161,37 @@ const earlier = values.upgrade ? stack.adopt(releasedVersion('857dea3'), (each) 
 for (const node of first) node.entry = earlier?.entry ?? PROGRAM;
 await cluster.startAll();
 const patient = { timeout: '5m', attemptTimeout: '30s' } as const;
-const client = stack.use(
-  connect(
-    first.map(({ peerAddress }) => `kvorum://${peerAddress}`),
-    { ...patient, secret: cluster.secret },
-  ),
+const connectWith = (library: { readonly connect: typeof connect }) =>
+  stack.use(
+    library.connect(
+      first.map(({ peerAddress }) => `kvorum://${peerAddress}`),
+      { ...patient, secret: cluster.secret },
+    ),
+  );
+// Clients and members of that release cannot connect to those of this version.
+let client = connectWith(
+  earlier === null
+    ? { connect }
+    : ((await import(`${earlier.root}/src/client/index.ts`)) as { connect: typeof connect }),
 );
 let [items, stored] = [0, 0];
 let lease: { readonly until: number; readonly id: Promise<string> } | null = null;
+
+const itemsBeforeUpgrade = (0.7 * heapMib * MIB - EMPTY_HEAP_BYTES) / ORDER_HEAP_BYTES;
+if (earlier !== null) {
+  await step('upgrade', async () => {
+    await fill(() => items >= itemsBeforeUpgrade);
+    // The first client stays open, because closing it would revoke the leases of the orders.
+    for (const node of first) {
+      await node.stop();
+      node.entry = PROGRAM;
+    }
+    await Promise.all(first.map((node) => start(node)));
+    await kvorum('upgrade', '--finish');
+    client = connectWith({ connect });
+    return `${stored} orders`;
+  });
+}
 
 const shop = stack.use(
   service('shop', { cluster: first.map(({ url }) => url), connect: patient, onError: () => undefined }),
@@ -183,20 +206,11 @@ const runs = Array.from({ length: OPEN_RUNS }, (_, order) => order);
 await Promise.all(runs.map((order) => shop.startRun(checkout, String(order), order)));
 
 if (earlier !== null) {
-  await step('upgrade', async () => {
-    const until = (0.7 * heapMib * MIB - EMPTY_HEAP_BYTES) / ORDER_HEAP_BYTES;
-    await fill(() => items >= until);
-    for (const node of first) {
-      await node.stop();
-      node.entry = PROGRAM;
-    }
-    await Promise.all(first.map((node) => start(node)));
-    await kvorum('upgrade', '--finish');
-    const leader = await cluster.leader();
+  await step('grow', async () => {
     const before = stored;
-    await fill(() => items >= 1.05 * until);
+    await fill(() => items >= 1.05 * itemsBeforeUpgrade);
     ok(stored >= 1.04 * before, 'the upgraded cluster refuses new keys');
-    return `${before} orders, then ${mebibytes(await metric(leader, 'kvorum_state_heap_bytes'))}`;
+    return `${before} orders, then ${mebibytes(await metric(await cluster.leader(), 'kvorum_state_heap_bytes'))}`;
   });
 }
 const [lagging] = await cluster.followers();
