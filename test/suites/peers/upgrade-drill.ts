@@ -45,7 +45,8 @@ export async function upgrade(): Promise<void> {
   await step('one member with --voters 3, and back to the release', async () => {
     await restart('n1', builtProgram(), '--voters', '3');
     await restart('n1', releasedEntry);
-    assert.equal((await voters()).length, 5);
+    // With the option, n1 gives up its vote when it stops.
+    await until(async () => (await voters()).length === 5, { what: 'the vote of n1', ...wait });
   });
   await step('rolling restarts with --voters 3 leave three voters and two spares', async () => {
     for (const { name } of nodes) await restart(name, builtProgram(), '--voters', '3');
