@@ -107,7 +107,11 @@ export class Credentials {
     if (this.#option !== null) this.#readAgain(this.#option);
     if (this.#credential !== null) return this.#credential;
     const stored = loadSecret(this.#store);
-    return stored === null ? null : secretCredential(stored);
+    if (stored === null) return null;
+    const credential = secretCredential(stored);
+    // A member sends a new secret cleaned, so quotes around a stored secret may be part of it.
+    const hasQuotes = credential.others === undefined && cleanText(stored).removed.includes('quotes');
+    return hasQuotes ? { ...credential, others: [stored] } : credential;
   }
 
   /** Reads the option again. The last secrets stay valid if that fails. */

@@ -136,6 +136,17 @@ describe('a secret that changes while the node runs', () => {
     expect(node.secrets).toEqual([ONE, TWO]);
   });
 
+  test('a member that receives a secret with quotes of its own still shares it with the others', async () => {
+    const store = await openMemoryStore({ schedule: (task) => setImmediate(task), now: () => 0 });
+    const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+    const joined = new Credentials(store, { secret: null, joinToken: null, name: 'n4', logger });
+    stageSecret(store, ONE);
+    const { node } = await credentials(() => `"'${TWO}'"`);
+    expect(node.current()).toEqual({ secret: `'${TWO}'` });
+    expect(joined.receive({ secrets: node.secrets })).toBe(true);
+    expect(Object.values(joined.current()!).flat()).toContain(`'${TWO}'`);
+  });
+
   test('an agent keeps its former keys, so that a wrong one does not lock it out', async () => {
     const store = await openMemoryStore({ schedule: (task) => setImmediate(task), now: () => 0 });
     const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
