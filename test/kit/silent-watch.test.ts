@@ -8,7 +8,9 @@ import { kitEnvironment } from './sim.ts';
 
 const events = topic('orders', { paid: z.object({ order: z.string() }) }, { key: 'order' });
 
-const CASES = ['n1', 'n2', 'n3'].flatMap((name) => ['cut off', 'frozen'].map((fault) => [name, fault] as const));
+/** A short pause moves the calls of a client to another node, but not its streams. */
+const FAULTS = ['cut off', 'frozen', 'frozen after a short pause'];
+const CASES = ['n1', 'n2', 'n3'].flatMap((name) => FAULTS.map((fault) => [name, fault] as const));
 
 test.each(CASES)('runs, results and events continue while %s is %s', async (name, fault) => {
   const cluster = await simCluster({ seed: 35 });
@@ -30,9 +32,18 @@ test.each(CASES)('runs, results and events continue while %s is %s', async (name
   await order('before');
   await cluster.advance(10_000);
   const others = cluster.nodes.map((node) => node.name).filter((other) => other !== name);
-  if (fault === 'frozen') cluster.node(name).pause();
-  else cluster.partition([name], others);
+  const hasPause = fault === 'frozen after a short pause';
+  if (hasPause) {
+    cluster.node(name).pause();
+    const published = [worker, caller].map((each) => each.publish(events.paid, { order: 'during the pause' }));
+    await cluster.advance(400);
+    cluster.node(name).resume();
+    await cluster.run(Promise.all(published));
+    await cluster.advance(15_000);
+  }
+  if (fault === 'cut off') cluster.partition([name], others);
+  else cluster.node(name).pause();
   const before = cluster.now;
   for (const id of ['a', 'b', 'c']) await order(id);
-  expect(cluster.now - before).toBeLessThan(5000);
+  expect(cluster.now - before).toBeLessThan(hasPause ? 10_000 : 5000);
 });

@@ -42,6 +42,8 @@ const MAX_WAITING_SESSIONS = 16;
 const SESSION_IDLE_MS = 300_000;
 /** Time limit for revoking a session. A session that is not revoked ends with its lease. */
 const REVOKE_TIMEOUT_MS = 1000;
+/** Limits the probes of endpoints that have only streams, since a client may renew many leases. */
+const STREAM_PROBE_MS = 3000;
 
 class PendingAttempt implements Attempt {
   readonly timeoutMs: number;
@@ -99,6 +101,7 @@ export class Caller {
   /** Last error in opening a session, null if unknown. */
   #sessionFailure: KvorumError | null = null;
   #clusterReadAt = -Infinity;
+  #streamsProbedAt = -Infinity;
 
   constructor(environment: ClientEnvironment, endpoints: Endpoints, options: CallerOptions) {
     this.environment = environment;
@@ -159,6 +162,7 @@ export class Caller {
           call.isOpen = false;
           this.hasAnswered = true;
           options.onAnswer?.(race.last);
+          if (options.isRenewal === true) this.#probeStreams(race.last);
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
           return result;
         } catch (thrown) {
@@ -256,9 +260,27 @@ export class Caller {
   #overtaken(endpoint: Endpoint, kind: CallKind, sentAt: number): void {
     const now = this.environment.now();
     this.endpoints.failed(endpoint, now, 0);
-    if (kind !== 'read' || endpoint.streams.size === 0 || endpoint.isProbed) return;
+    if (kind === 'read') this.#probe(endpoint, Math.max(0, sentAt + this.options.attemptTimeoutMs - now));
+  }
+
+  /**
+   * Streams stay at their endpoint when the calls leave it, for example after a short pause of its
+   * node. No call would then notice that the node freezes, so renewals probe such endpoints.
+   */
+  #probeStreams(answering: Endpoint): void {
+    const now = this.environment.now();
+    if (now - this.#streamsProbedAt < STREAM_PROBE_MS) return;
+    this.#streamsProbedAt = now;
+    for (const endpoint of this.endpoints.all) {
+      if (endpoint !== answering) this.#probe(endpoint, this.options.attemptTimeoutMs);
+    }
+  }
+
+  /** Moves the streams of an endpoint unless it responds to a small request in time. */
+  #probe(endpoint: Endpoint, timeoutMs: number): void {
+    if (endpoint.streams.size === 0 || endpoint.isProbed) return;
     endpoint.isProbed = true;
-    void this.#clusterOf(endpoint, Math.max(0, sentAt + this.options.attemptTimeoutMs - now) + GRACE_MS)
+    void this.#clusterOf(endpoint, timeoutMs + GRACE_MS)
       .catch((error: Error) => this.#attemptEnded(endpoint, error, {}, true))
       .finally(() => (endpoint.isProbed = false));
   }
