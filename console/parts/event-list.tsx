@@ -16,7 +16,7 @@ interface EventListProps {
 
 /** Holds the events while the pointer or the focus is in their list. */
 export function useHeldEvents(events: readonly ClusterEvent[], scope?: string): Held<ClusterEvent> {
-  return useHeld(events, ({ key, id }) => String(key ?? id), scope);
+  return useHeld(events, ({ key }) => key, scope);
 }
 
 /** The newest events, for a card. */

@@ -32,8 +32,8 @@ async function addOnce(node: SimNode): Promise<number> {
 /** Returns how far the two times that a node gives to an instance are off, in whole minutes. */
 async function errorsOf(node: SimNode): Promise<number[]> {
   const { time, clockMs } = await cluster.run(node.node.shards.join('orders', { name: 'a', shards: 64 }));
-  expect(Math.abs(access(node).now()! - clockMs!)).toBeLessThan(60_000);
-  return [time!, clockMs!].map((ms) => Math.abs(Math.round((ms - START_MS - cluster.now) / 60_000)));
+  expect(Math.abs(access(node).now()! - clockMs)).toBeLessThan(60_000);
+  return [time, clockMs].map((ms) => Math.abs(Math.round((ms - START_MS - cluster.now) / 60_000)));
 }
 
 test.each([1, 2, 3].map((i) => TEST_SEED * 10 + i))(
