@@ -103,7 +103,7 @@ const CLOSED_LISTENER =
 const CALLER_MS = 100;
 
 export class ServerContext {
-  /** Checks each call against the access policy, and records it in the audit log. */
+  /** A `GuardedNode`, which checks and audits calls. A member serves them in node/node.ts. */
   readonly node: KvorumNode;
   /** Leases of keys that are put with a TTL. */
   readonly ttlLeases: TtlLeases;

@@ -1,14 +1,14 @@
 /**
- * Locks, read/write locks, semaphores, elections and barriers of one group. Grants follow log
- * order, first come first served, and carry fencing tokens.
+ * Locks, read/write locks, semaphores, elections and barriers. Grants follow log order, first come
+ * first served, and carry fencing tokens.
  *
  * **Handoff.** The entry that frees a name also grants it to the next waiter. So a handoff costs
  * one commit, and only that waiter is notified.
  *
- * **Tokens.** The token of a grant is the larger of two numbers: the index of its entry, and one
- * more than the largest earlier token of the name. So tokens grow with every grant, even after a
- * restore or a move to another log (Kleppmann, "How to do distributed locking"; Chubby's
- * sequencers, Burrows, OSDI 2006 §2.4).
+ * **Tokens.** The token of a grant is the larger of two numbers: the number of its entry
+ * (`Machine.appliedNumber`, here `index`), and one more than the largest earlier token of the name.
+ * So tokens grow with every grant, even after a restore (Kleppmann, "How to do distributed
+ * locking"; Chubby's sequencers, Burrows, OSDI 2006 §2.4).
  *
  * **Unused names.** A name without holders and waiters is deleted. Its largest token can be
  * forgotten too, because new tokens are at least the log index. But the token may not be below the
@@ -339,11 +339,7 @@ export class LockTable {
     }
   }
 
-  /**
-   * Makes every new token larger than `floor`. For a state that continues in another log: a restore
-   * from a backup, or a move to another group. `floor` must be at least the index of the last entry
-   * that the state has seen.
-   */
+  /** Makes every new token larger than `floor`. */
   raiseFloor(floor: number): void {
     if (floor <= this.#floor) return;
     this.#floor = floor;
@@ -358,10 +354,7 @@ export class LockTable {
     });
   }
 
-  /**
-   * Returns the effects since the last call, in order, then each changed name once. Call it after
-   * every batch of entries.
-   */
+  /** Returns the effects since the last call, in order, then each changed name once. */
   takeEffects(): readonly LockEffect[] {
     const effects = this.#effects;
     for (const name of this.#changed) effects.push({ type: 'changed', name });

@@ -3,7 +3,7 @@
  * synchronous. The same log gives the same records, byte for byte, on every replica, however often
  * it restarts.
  *
- * Start (also with an empty store), then one pass of the replica loop:
+ * Start (also with an empty store), then one batch. A replica's `Applier` uses `applyInSteps`.
  *
  * ```ts
  * const machine = new Machine(store.state);
@@ -146,7 +146,7 @@ export class Machine {
       ...(keepMs === undefined ? {} : { keepMs }),
       ...(quotaBytes === undefined ? {} : { quotaBytes }),
     };
-    // Older replicas treat the access policy as any other key.
+    // Below feature level 4, the access policy is a key like any other.
     const hiddenKey = (): string | null => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null);
     this.kv = new KvStore(view, settings, hiddenKey, options);
     this.kv.heap.hasShares = () => this.#featureLevel >= RESERVE_FEATURE_LEVEL;
@@ -411,7 +411,7 @@ export class Machine {
 
   /** Refuses a command if the access policy has changed since its check and denies it. */
   #refusalOf({ principal, authRevision, operation }: DecodedCommand): CommandRefusal | null {
-    // Null below feature level 4, since older replicas ignore the caller.
+    // Null below feature level 4, where commands are applied without their caller.
     const caller = this.#coordinator.principal;
     const { access } = this;
     if (caller === null || access === null) return null;

@@ -81,7 +81,7 @@ export class PeerDispatcher {
     if (channel === 'client' && frame[0] === FRAME.clock) return this.#options.clock.frame(from, frame);
     if (startup.frame(from, channel, frame)) return;
     const joined = this.#options.joined();
-    // A peer that joined earlier may speak about the group before this node has opened it. It
+    // A peer that joined earlier may send a message before this node has opened its replica. It
     // repeats the message.
     if (joined === null || this.#options.hasFailed()) return;
     if (!agents.passes(from, channel, credential) || joined.discovery.frame(from, channel, frame)) return;

@@ -1,5 +1,5 @@
 /**
- * Log of a group: a tail in memory, and older entries on disk through `LogReader`.
+ * The Raft log: a tail in memory, and older entries on disk through `LogReader`.
  *
  * The tail holds all entries that are not known to be on disk. Before them it keeps as many
  * persisted entries as fit into `maxCachedBytes`, until they are released. So the state machine,

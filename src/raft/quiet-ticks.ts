@@ -1,5 +1,5 @@
 /**
- * Tells how long the core can do without ticks. The driver of a group at rest sleeps through ticks
+ * Tells how long the core can do without ticks. The driver of an idle replica sleeps through ticks
  * that only count, and delivers them before the next input (ADR 0035).
  */
 import { isJoint } from './change.ts';

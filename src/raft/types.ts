@@ -107,7 +107,7 @@ export interface LogReader {
   entries(from: number, to: number, maxBytes: number): Entry[];
 }
 
-/** Stored state of a group, from which the core starts. storage/ reads it from disk. */
+/** Stored state of a replica, from which the core starts. storage/ reads it from disk. */
 export interface InitialState {
   readonly hardState: HardState;
   /**
@@ -479,8 +479,8 @@ export interface RaftStatus {
 }
 
 /**
- * Raft core of one group on one node. Synchronous and deterministic; every method may change the
- * results of `hasReady()` and `ready()`.
+ * Raft core of one node. Synchronous and deterministic; every method may change the results of
+ * `hasReady()` and `ready()`.
  *
  * `clock(now)` sets the time of a monotonic clock, in milliseconds. Call it before each turn of
  * inputs. The leader measures round trips and the gaps between proposals by it; safety depends on

@@ -1,5 +1,5 @@
 /**
- * Shard spaces of one group. Assigns shards to instances while an entry is applied.
+ * ShardTable has the shard spaces, and assigns shards to instances while an entry is applied.
  *
  * The entry that frees a shard also grants it to its next owner, so no shard waits for a second
  * commit. Each change of a space takes one number from a counter that all spaces share. That number

@@ -1,7 +1,7 @@
 /**
- * Layout of the keys in the database. Every key begins with a kind byte. Except for node-wide
- * kinds, `GROUP` follows as a big-endian u32. Numbers are big-endian, so that key order is index
- * order.
+ * Layout of the keys in the log files (log-engine.ts) and in the database of the state. Every key
+ * begins with a kind byte. Except for node-wide kinds, `GROUP` follows as a big-endian u32. Numbers
+ * are big-endian, so that key order is index order.
  *
  * | key                       | value                                                           |
  * |---------------------------|-----------------------------------------------------------------|

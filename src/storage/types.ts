@@ -1,8 +1,7 @@
 /**
  * Store is the interface between the driver and the disk: one `Store` per node, with a `LogStore`
- * and a `StateStore`. Two implementations pass the same conformance suites: LevelDB
- * (`level-store.ts`) and memory (`memory-store.ts`). For tests, the one in memory can also lose
- * unsynced data, fail and stall.
+ * and a `StateStore`. `EngineStore` (store.ts) implements it on disk (level-store.ts) and in memory
+ * (memory-store.ts). For tests, the store in memory can also lose unsynced data, fail and stall.
  *
  * It uses callbacks instead of promises. So the replica loop runs unchanged in the simulator, where
  * a write ends when the simulator decides.
@@ -17,11 +16,12 @@ export interface Store extends ReplicaStore {
   /** Small node-wide records (identity, boot epoch, member map …), read into memory at open. */
   readonly node: NodeRecords;
   /**
-   * Writes everything that `log`, `state` and `node` have staged since the last commit as one
-   * batch. Calls back when the batch is written; with `sync: true`, when it is on disk.
+   * Writes everything that `log` and `node` have staged since the last commit as one batch. Calls
+   * back when the batch is written; with `sync: true`, when it is on disk. The staged `state` goes
+   * into a batch of its own engine: see `commitAll`.
    *
-   * Exactly one batch is in flight. Commits that arrive meanwhile are merged into the next batch,
-   * which is synced if any of them is. Their callbacks run in order, after the batch.
+   * Each engine has one batch in flight. Commits that arrive meanwhile are merged into the next
+   * batch, which is synced if any of them is. Their callbacks run in order, after the batch.
    *
    * After a failure nothing more is written. The callback of that commit and those of all waiting
    * and later commits get the same ERR_STORE_POISONED.

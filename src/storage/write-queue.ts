@@ -1,6 +1,7 @@
 /**
- * WriteQueue is the only path to the disk. LevelDB may write concurrent batches in any order, so
- * exactly one batch is in flight. Operations staged meanwhile form the next batch (group commit).
+ * WriteQueue is the only path to one engine: `LogEngine` for the log, LevelDB for the state.
+ * Concurrent batches could be written in any order, so exactly one batch is in flight. Operations
+ * staged meanwhile form the next batch (group commit).
  *
  * After a failed write LevelDB still accepts synced writes. But they are gone after a crash,
  * because the write-ahead file has a torn record in front of them. So the first failure poisons the

@@ -92,6 +92,7 @@ export async function acquireLock(
   permits: number | undefined,
 ): Promise<LockHandle> {
   const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
+  // On the node, `LockApi` (node/api/lock-api.ts) serves these calls.
   const calls: HoldCalls = {
     what: `${permits === undefined ? 'lock' : 'semaphore'} ${JSON.stringify(name)}`,
     name,

@@ -158,7 +158,7 @@ export class InstanceLease {
     if (hasNews) this.#syncWithin(ACKNOWLEDGE_AFTER_MS);
   }
 
-  /** Releases of one turn share one sync. */
+  /** Reports a release, which `ShardTable.sync` applies. Releases of one turn share one sync. */
   release({ shard, token }: ShardOwnership): void {
     this.#releases.set(shard, token);
     this.#syncWithin(0);

@@ -549,7 +549,7 @@ export class InstanceHandle implements ShardInstance {
     this.#clash.stop();
   }
 
-  /** Nothing new starts. */
+  /** Like `#end`, and begins the drain of all shards. */
   #stop(reason: string): void {
     this.#end(reason);
     this.#shards.drain();

@@ -126,13 +126,13 @@ export class Ownership implements Shard {
     return this.#phase === 'acquiring';
   }
 
-  /** True while new calls and requests are accepted. */
+  /** True while new requests are admitted. */
   get isOpen(): boolean {
     this.#checkDeadline();
     return this.#phase === 'open';
   }
 
-  /** Like `isOpen`, but also during a drain that waits for an admitted request. */
+  /** Whether calls are accepted: also while a drain waits for a handler, which may make them. */
   get isServing(): boolean {
     return this.isOpen || (this.#phase === 'draining' && this.#admissions.isAwaited && !this.#isDistrusted);
   }
@@ -185,7 +185,7 @@ export class Ownership implements Shard {
     return this.#phase !== 'ended';
   }
 
-  /** Runs `call`, which a drain waits for. In a drain, only for work that the drain waits for. */
+  /** Runs `call`, which a drain waits for. In a drain, only while other work still runs. */
   async run<T>(call: (shard: Ownership) => T | Promise<T>): Promise<T> {
     const isNested = this.#phase === 'draining' && this.#calls > 0;
     invariant(this.#phase === 'open' || isNested, 'no call begins after the last call of a drain');
@@ -200,7 +200,10 @@ export class Ownership implements Shard {
     }
   }
 
-  /** Stops new calls, and releases the shard when the running ones have ended. Starts the timer. */
+  /**
+   * Starts the drain and its timer. No further request is admitted; for calls, see `isServing`.
+   * `#run` releases the shard when the last handler and call have ended.
+   */
   drain(): void {
     if (this.isStopping) return;
     this.#phase = 'draining';
@@ -212,7 +215,7 @@ export class Ownership implements Shard {
     this.#stopWork();
   }
 
-  /** Ends the ownership, which the cluster has ended or may have ended. */
+  /** Ends the ownership in this process: at its release, or if the cluster may have ended it. */
   lose(reason: string): void {
     if (this.#phase === 'ended') return;
     this.#phase = 'ended';

@@ -43,7 +43,7 @@ export async function openStreams(options: StreamOptions): Promise<Streams> {
   };
 }
 
-/** The only Raft group today. */
+/** Id of the only Raft group of a cluster. */
 const GROUP = 1;
 
 /** Gives each call a span. */

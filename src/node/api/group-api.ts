@@ -1,4 +1,4 @@
-/** All calls of one Raft group, built around its replica. */
+/** GroupApi has the calls that need the replica, and the leader's timed tasks. */
 import type { AccessPolicy, AccessRules } from '../../machine/access/policy.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { MemberPart } from '../types/member-part.ts';

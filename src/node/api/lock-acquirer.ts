@@ -2,8 +2,9 @@
  * Acquires locks, permits and elections, and passes barriers.
  *
  * One command asks for the lock. A caller that is not granted the lock at once waits on this node,
- * and one more command cancels the wait. So the state machine alone decides who holds a lock,
- * whatever happens to this node.
+ * until `LockWaits` reports the grant from an applied entry. If the time is over first, one more
+ * command cancels the wait. So the state machine alone decides who holds a lock, whatever happens
+ * to this node.
  */
 import { hash } from 'node:crypto';
 import type { UnlessInUse } from '../../api/batch.ts';

@@ -57,7 +57,7 @@ export class RequestHandler {
   /** Author of the last command. The next one often has the same. */
   #lastAuthor: { readonly caller: Caller; readonly by: CommandAuthor } | null = null;
 
-  /** `timer`: null for the background jobs of the node, which are no calls. */
+  /** `timer`: null for background jobs, renewals and calls of shards, which are not timed. */
   constructor(
     replica: Replica,
     env: Environment,

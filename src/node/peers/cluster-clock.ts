@@ -80,7 +80,7 @@ export class ClusterClock {
     if (this.#offsets.has(from)) this.#offsets.set(from, clockMs - this.#env.now());
   }
 
-  /** Called before the group runs, and then several times a second. */
+  /** Called before the replica runs, and then several times a second. */
   tick(group: ClockGroup): void {
     const atMs = this.#env.now();
     if (group.time !== this.#group.time) this.#stateOffsetMs = group.time - atMs;

@@ -1,6 +1,6 @@
 /**
  * Map of a cluster's first members, on which all of them agree before any of them votes
- * (docs/adr/README.md#d13). Its hash is the cluster id. It is log entry 1 of group 1.
+ * (docs/adr/README.md#d13). Its hash is the cluster id. It is log entry 1.
  */
 import { KvorumError } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL, parseFeatureLevel } from '../../machine/feature-level.ts';

@@ -6,8 +6,8 @@
  * flush may be written only once. But it costs memory, and time at the next start. So a flush is
  * due by size or by age:
  *
- * - If the state shares its storage engine with the log, a flush can delay the log. It joins a log
- *   write once 512 KiB have gathered, goes alone at 1 MiB, and is due after 50 ms in any case.
+ * - In data format 2, the state shares its engine with the log, and can delay it. A flush joins a
+ *   log write once 512 KiB have gathered, goes alone at 1 MiB, and is due after 50 ms in any case.
  * - If the state has an engine of its own (`isApart`), a flush is due at 1 MiB or after 1 s.
  */
 import type { StateStore } from '../../storage/types.ts';

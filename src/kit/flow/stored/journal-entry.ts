@@ -33,7 +33,7 @@ interface CallFields {
   readonly begun?: number;
   /**
    * Place of an added call's result among the other results: its `order`, or a fraction if the flow
-   * has got it in the middle of a replay. Version 0.8.0 stores only the `order` before that.
+   * has got it in the middle of a replay. An entry of 0.8.0 has only the `order` before that.
    */
   readonly givenAfter?: number;
   /** `Journal.progress` at the last write by a release that knows `isAwaited`, in one entry. */

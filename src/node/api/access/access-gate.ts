@@ -1,7 +1,7 @@
 /**
- * The one place where calls are checked against the access policy: reads before and after they are
- * made, writes when they are proposed. The state machine checks a write again if the policy has
- * changed since.
+ * AccessGate checks calls against the access policy: reads for `GuardedNode`, before and after they
+ * are made, and writes for `RequestHandler.propose`. The state machine checks a write again if the
+ * policy has changed since.
  */
 import { KvorumError } from '../../../errors.ts';
 import type { AccessRules, Need, Principal } from '../../../machine/access/policy.ts';

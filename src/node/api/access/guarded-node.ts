@@ -1,6 +1,7 @@
 /**
  * GuardedNode is a node whose calls are checked against the access policy (call-rules.ts) and
- * recorded in the audit log (audit-rules.ts), for HTTP and for remote callers.
+ * recorded in the audit log (audit-rules.ts), for HTTP and for remote callers. A call with the rule
+ * `command`, such as `put`, is checked later, in `RequestHandler.propose`.
  *
  * It fails closed: a caller reaches only the calls that are listed here, and the compiler refuses a
  * call without a rule. For example, it lacks `dht.host`, which is for the owner of the node.

@@ -169,7 +169,7 @@ export class RunSteps {
     // branch may have taken a message, which would change the key.
     const fields = { ...this.keyFieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
     if (!this.#calls.hasFailed && this.#mustStop) return this.#postpone(name, fields, isInner);
-    // An owner of 0.3.0 stores no entry for an added step that it begins, but leaves a due timer.
+    // A journal of 0.3.0 has no entry for an added step that has begun, only a due timer.
     const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer && repairs.isCancelDue;
     if (!isInner && (replay.hasBegun(name) || mayBeLost)) this.#uncertain.set(name, fields);
     return { call, declared, stored, fields, isInner };
