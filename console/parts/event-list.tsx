@@ -35,7 +35,7 @@ export function EventList({ events, withDays = false }: EventListProps): JSX.Ele
     <ol class="feed" data-rows>
       {events.map((event) => (
         <Line
-          key={event.key ?? event.id}
+          key={event.key}
           event={event}
           time={withDays ? dayOrClock(event.timeMs, Date.now()) : clock(event.timeMs)}
         />

@@ -10,7 +10,7 @@ import { ACCESS_KEY } from '../machine/access/policy.ts';
 import type { LinePosition } from '../storage/snapshot-file/snapshot-format.ts';
 import type { Channel } from '../transport/types.ts';
 import { KeptPolicy } from './api/access/kept-policy.ts';
-import { GroupApi } from './api/group-api.ts';
+import { ReplicaApi } from './api/replica-api.ts';
 import { HeapKeeper } from './api/heap-keeper.ts';
 import { RequestHandler } from './api/request-handler.ts';
 import { heapBytesOf } from './peers/hello-fields.ts';
@@ -66,7 +66,7 @@ export interface JoinedNode {
   readonly stalls: StallMonitor;
   readonly leaderless: LeaderlessMonitor;
   readonly hosts: HostMonitor;
-  readonly services: GroupApi;
+  readonly services: ReplicaApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
   readonly voterLinks: VoterLinks;
@@ -94,7 +94,7 @@ export interface NodePlatform extends Platform {
   /**
    * Called when the node has joined its cluster, before it runs. The simulator watches these parts.
    */
-  readonly joined?: (parts: { readonly replica: Replica; readonly services: GroupApi }) => void;
+  readonly joined?: (parts: { readonly replica: Replica; readonly services: ReplicaApi }) => void;
 }
 
 export interface JoinedNodeOptions {
@@ -161,7 +161,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     unhealthy: () => unhealthyMembers({ id: identity.id, replica, transport, discovery: joined.discovery }),
   });
   const keptPolicy = new KeptPolicy({ replica, records: runtime.store.node, staged: options.staged });
-  const services = new GroupApi({
+  const services = new ReplicaApi({
     replica,
     env,
     limits,

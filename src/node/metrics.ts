@@ -15,7 +15,7 @@ import type { LastBackup } from './backup/last-backup.ts';
 import type { HostMonitor } from './replica/hosts/host-monitor.ts';
 import type { Replica } from './replica/replica.ts';
 import type { ReplicaComparison } from './replica/replica-comparison.ts';
-import type { GroupApi } from './api/group-api.ts';
+import type { ReplicaApi } from './api/replica-api.ts';
 import type { ResolvedOptions } from './options/options.ts';
 import type { Credentials } from './identity/credentials.ts';
 import type { MemberConnections } from './membership/member-connections.ts';
@@ -36,7 +36,7 @@ export interface MetricsSources {
   readonly lastBackup: LastBackup;
   readonly backup: ResolvedOptions['backup'];
   readonly replica: Replica;
-  readonly services: GroupApi;
+  readonly services: ReplicaApi;
   readonly store: Store;
   readonly transport: Transport;
 }

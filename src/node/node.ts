@@ -110,7 +110,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.registry = options.registry;
     this.audit = runtime.audit;
     this.budget = runtime.budget;
-    // For example, `locks.acquire` calls `GroupApi.locks.acquire`.
+    // For example, `locks.acquire` calls `ReplicaApi.locks.acquire`.
     const pending = pendingGroups(['leases', 'locks', 'elections', 'barriers', 'counters', 'shards'], (action) =>
       this.#life.serving(({ services }) => action(services)),
     );

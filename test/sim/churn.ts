@@ -9,7 +9,7 @@ import { runInNewContext } from 'node:vm';
 import { KvorumError } from '../../src/errors.ts';
 import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
-import type { GroupApi } from '../../src/node/api/group-api.ts';
+import type { ReplicaApi } from '../../src/node/api/replica-api.ts';
 import { TABLES } from '../../src/machine/tables.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import type { Store } from '../../src/storage/types.ts';
@@ -70,7 +70,7 @@ export interface ChurnReport {
 
 interface Parts {
   readonly replica: Replica;
-  readonly services: GroupApi;
+  readonly services: ReplicaApi;
 }
 
 export class Churn {

@@ -4,7 +4,7 @@
  */
 import type { NodePlatform } from '../../src/node/joined-node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
-import type { GroupApi } from '../../src/node/api/group-api.ts';
+import type { ReplicaApi } from '../../src/node/api/replica-api.ts';
 import type {
   Entry,
   InitialState,
@@ -250,7 +250,7 @@ export class ObservedNode implements NodeView {
   #toApply: Entry[] = [];
   #installing: SnapshotMeta | null = null;
   readonly #afterPersist = new Map<number, readonly Message[]>();
-  #parts: { readonly replica: Replica; readonly services: GroupApi } | null = null;
+  #parts: { readonly replica: Replica; readonly services: ReplicaApi } | null = null;
   /** Index up to which the tables beside the replicated state were checked. */
   #lastReplica: Replica | null = null;
   #servicesChecked = 0;
@@ -267,11 +267,11 @@ export class ObservedNode implements NodeView {
   }
 
   /** null while the node is down. */
-  get parts(): { readonly replica: Replica; readonly services: GroupApi } | null {
+  get parts(): { readonly replica: Replica; readonly services: ReplicaApi } | null {
     return this.#parts;
   }
 
-  joined(parts: { readonly replica: Replica; readonly services: GroupApi }): void {
+  joined(parts: { readonly replica: Replica; readonly services: ReplicaApi }): void {
     this.#parts = parts;
     this.#servicesChecked = 0;
     const { trust } = parts.replica;

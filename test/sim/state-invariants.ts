@@ -3,7 +3,7 @@ import { finish } from '../../src/kv/slices.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { Space } from '../../src/shard/space.ts';
 import type { LockKind, LockRecord } from '../../src/lock/types.ts';
-import type { GroupApi } from '../../src/node/api/group-api.ts';
+import type { ReplicaApi } from '../../src/node/api/replica-api.ts';
 
 const ALL = 1_000_000;
 
@@ -88,7 +88,7 @@ function isRising(numbers: readonly number[]): boolean {
 }
 
 /** Checks the tables of a node beside its machine, between two turns. */
-export function checkServices({ coordinator }: Machine, { lessor }: GroupApi): void {
+export function checkServices({ coordinator }: Machine, { lessor }: ReplicaApi): void {
   demand(
     lessor.size === coordinator.leaseCount,
     `the node counts ${lessor.size} leases, and there are ${coordinator.leaseCount}`,

@@ -1,7 +1,7 @@
 /** Bugs in coordination that the simulator has found, each as the smallest possible test. */
 import { afterEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/index.ts';
-import type { GroupApi } from '../../src/node/api/group-api.ts';
+import type { ReplicaApi } from '../../src/node/api/replica-api.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
 import type { Hello, TransportHandlers } from '../../src/transport/types.ts';
 
@@ -71,7 +71,7 @@ describe('the rest of a lock', () => {
   });
 
   test('is forgotten by followers when it is over', async () => {
-    const services = new Map<string, GroupApi>();
+    const services = new Map<string, ReplicaApi>();
     cluster = await simCluster({
       seed: 4,
       platform: (node, platform) => ({ ...platform, joined: (parts) => void services.set(node.name, parts.services) }),

@@ -44,7 +44,7 @@ export function isWorkOn(shard: DrainingShard): boolean {
   return working === undefined || working.getStore() === shard || isCallOf(shard);
 }
 
-export function admittingShards(client: object): Set<DrainingShard> {
+export function shardsWithRequests(client: object): Set<DrainingShard> {
   return admitting.getOrInsertComputed(client, () => new Set());
 }
 
@@ -76,5 +76,5 @@ export function blocksDrain(client: object, waitedMs: number): boolean {
 /** Returns the shards whose drain may wait for the caller. */
 function shardsOfCaller(client: object): readonly DrainingShard[] {
   const own = enclosing?.getStore()?.flatMap(({ shard }) => shard ?? []) ?? [];
-  return own.length > 0 ? own : [...admittingShards(client)].filter(({ hasHandlers }) => hasHandlers);
+  return own.length > 0 ? own : [...shardsWithRequests(client)].filter(({ hasHandlers }) => hasHandlers);
 }

@@ -18,7 +18,7 @@ import { AcquireGate } from './acquire-gate.ts';
 import { admissionNotice } from './drain/admission-notice.ts';
 import type { AdmittedRequest } from './drain/admissions.ts';
 import type { StreamLimits } from './drain/stream-wait.ts';
-import { admittingShards, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
+import { shardsWithRequests, asCallOf, isCallOf, isWorkOn } from './enclosing-call.ts';
 import { Forwarder } from './forward/forwarder.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
@@ -298,7 +298,7 @@ export class InstanceHandle implements ShardInstance {
       await this.#joining;
       this.signal.throwIfAborted();
     } catch (error) {
-      this.#stop('the instance has not joined');
+      this.#beginDrain('the instance has not joined');
       this.#forget();
       throw error;
     }
@@ -309,7 +309,7 @@ export class InstanceHandle implements ShardInstance {
   }
 
   async abandon(): Promise<void> {
-    this.#end('the instance was abandoned');
+    this.#stopJoining('the instance was abandoned');
     try {
       // No shard drains: the lease ends with all ownerships, and the next owners wait for that.
       await this.#lease?.revoke('the instance was abandoned');
@@ -426,7 +426,7 @@ export class InstanceHandle implements ShardInstance {
     const own = this.#shards.get(shard);
     if (!this.#hasWarnedOfEntities && (own === undefined || !(own.hasRequests || isWorkOn(own))))
       this.#warnOfEntity(id);
-    if (own !== undefined && (own.isServing || (isCallOf(own) && own.isHeld && !own.isDistrusted)))
+    if (own !== undefined && (own.isServing || (isCallOf(own) && own.isOwned && !own.isDistrusted)))
       return own.run(call);
     // The handler may have stored another update. The header would make its caller repeat that.
     const { code, message, details } = this.#notOwner(shard);
@@ -447,7 +447,7 @@ export class InstanceHandle implements ShardInstance {
     if (this.#isAcquiring(shard)) await this.#awaitShard(shard, {});
     const ownership = this.#shards.get(shard);
     if (ownership?.isOpen !== true) return false;
-    ownership.admit(request, admittingShards(this.#context.root));
+    ownership.admit(request, shardsWithRequests(this.#context.root));
     return true;
   }
 
@@ -474,7 +474,7 @@ export class InstanceHandle implements ShardInstance {
   }
 
   #leaseEnded(lease: InstanceLease): void {
-    this.#shards.lose('was lost with the lease of the instance');
+    this.#shards.end('was lost with the lease of the instance');
     if (!this.signal.aborted && !this.#isWithdrawn) this.#joining = this.#joinAgain(lease);
   }
 
@@ -543,15 +543,15 @@ export class InstanceHandle implements ShardInstance {
   }
 
   /** The instance does not join again. */
-  #end(reason: string): void {
+  #stopJoining(reason: string): void {
     this.#closed.abort(new KvorumError('ERR_CLOSED', reason));
     this.#options.health.stop();
     this.#clash.stop();
   }
 
-  /** Like `#end`, and begins the drain of all shards. */
-  #stop(reason: string): void {
-    this.#end(reason);
+  /** Like `#stopJoining`, and begins the drain of all shards. */
+  #beginDrain(reason: string): void {
+    this.#stopJoining(reason);
     this.#shards.drain();
   }
 
@@ -560,7 +560,7 @@ export class InstanceHandle implements ShardInstance {
     const lease = this.#lease;
     const isLeaving = this.#beginLeaving();
     const began = environment.now();
-    this.#stop('the instance was closed');
+    this.#beginDrain('the instance was closed');
     try {
       if (this.#joining !== null) await within(environment, JOIN_GRACE_MS, this.#joining);
       await this.#awaitLeaving(lease, isLeaving);

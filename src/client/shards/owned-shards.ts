@@ -34,7 +34,7 @@ export class OwnedShards {
 
   /** Whether a shard drains, and is not released yet. */
   get hasDrains(): boolean {
-    return this.#ownerships.values().some(({ isStopping, isHeld }) => isStopping && isHeld);
+    return this.#ownerships.values().some(({ isStopping, isOwned }) => isStopping && isOwned);
   }
 
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
@@ -53,7 +53,7 @@ export class OwnedShards {
       hasDrains = true;
     }
     for (const [shard, ownership] of this.#ownerships) {
-      if (ownership.isHeld && !listed.has(shard)) ownership.lose('was taken by the cluster');
+      if (ownership.isOwned && !listed.has(shard)) ownership.end('was taken by the cluster');
     }
     return hasDrains;
   }
@@ -62,14 +62,14 @@ export class OwnedShards {
   #start(grant: ShardOwnership, lease: InstanceLease, options: OwnershipOptions): Ownership | null {
     const { shard, token } = grant;
     const current = this.#ownerships.get(shard);
-    if (current?.token === token && current.isHeld) return current;
+    if (current?.token === token && current.isOwned) return current;
     if (token <= (this.#tokens.get(shard) ?? 0)) {
       // An owner that has stopped always releases.
       if (!lease.isReleasing(grant)) lease.release(grant);
       return null;
     }
     this.#tokens.set(shard, token);
-    current?.lose('was granted again');
+    current?.end('was granted again');
     const ownership = new Ownership(options, grant, current?.ended ?? null);
     this.#ownerships.set(shard, ownership);
     void ownership.ended.then(() => {
@@ -90,8 +90,8 @@ export class OwnedShards {
     this.#isClosing = false;
   }
 
-  lose(reason: string): void {
-    for (const ownership of this.#ownerships.values()) ownership.lose(reason);
+  end(reason: string): void {
+    for (const ownership of this.#ownerships.values()) ownership.end(reason);
   }
 
   /** Resolves when no function of any ownership runs any more. */

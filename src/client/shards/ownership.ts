@@ -38,7 +38,7 @@ export interface OwnershipOptions extends ShardFunctions, AdmissionOptions, Stre
   readonly scope: string;
   /** The cluster takes the shard away when it has drained for longer than this. */
   readonly drainTimeoutMs: number;
-  /** Reads the clock itself. When the lease has ended, the instance calls `lose`. */
+  /** Reads the clock itself. When the lease has ended, the instance calls `end`. */
   isLeaseAlive(): boolean;
   /** Shared by all ownerships of the instance. */
   readonly gate: AcquireGate;
@@ -150,7 +150,7 @@ export class Ownership implements Shard {
   /** Part of the drain timeout that has passed. 0 unless the shard drains. */
   get drainedPart(): number {
     const { environment, drainTimeoutMs } = this.#options;
-    return this.isHeld ? Math.max(0, 1 - (this.#deadline - leaseNow(environment)) / drainTimeoutMs) : 0;
+    return this.isOwned ? Math.max(0, 1 - (this.#deadline - leaseNow(environment)) / drainTimeoutMs) : 0;
   }
 
   /** Whether a request that `forward` has admitted may be using the shard. */
@@ -181,7 +181,7 @@ export class Ownership implements Shard {
   }
 
   /** True until the cluster is informed that the work on the shard has stopped. */
-  get isHeld(): boolean {
+  get isOwned(): boolean {
     return this.#phase !== 'ended';
   }
 
@@ -216,7 +216,7 @@ export class Ownership implements Shard {
   }
 
   /** Ends the ownership in this process: at its release, or if the cluster may have ended it. */
-  lose(reason: string): void {
+  end(reason: string): void {
     if (this.#phase === 'ended') return;
     this.#phase = 'ended';
     this.#error = new KvorumError('ERR_SHARD_LOST', `shard ${this.number} of ${JSON.stringify(this.space)} ${reason}`);
@@ -253,12 +253,12 @@ export class Ownership implements Shard {
     if (this.#phase === 'ended') return;
     if (leaseNow(this.#options.environment) >= this.#deadline)
       this.#release('was not released within its drain timeout');
-    else if (!this.#options.isLeaseAlive()) this.lose('was lost with the lease of the instance');
+    else if (!this.#options.isLeaseAlive()) this.end('was lost with the lease of the instance');
   }
 
   #release(reason: string): void {
     if (this.#phase === 'ended') return;
-    this.lose(reason);
+    this.end(reason);
     this.#options.release({ shard: this.number, token: this.token });
   }
 

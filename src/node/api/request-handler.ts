@@ -86,11 +86,11 @@ export class RequestHandler {
   /** Resolves with the result of the command. Rejects if the command had no effect. */
   propose(operation: Operation, options: ProposeOptions = {}): Promise<Done> {
     const caller = currentCaller();
-    if (caller === null) return this.#proposeAnyway(operation, options);
+    if (caller === null) return this.#proposeAllowed(operation, options);
     if (caller.tokenId !== null || this.machine.accessRevision !== 0)
       return this.#proposeAs(caller, operation, options);
     // This node may lag behind the first policy. Replicas that know the policy check the command.
-    return this.#proposeAnyway(operation, options, this.#authorOf(caller, 0));
+    return this.#proposeAllowed(operation, options, this.#authorOf(caller, 0));
   }
 
   #authorOf(caller: Caller, authRevision: number): CommandAuthor {
@@ -106,7 +106,7 @@ export class RequestHandler {
     if (this.#gate?.allows(caller, this.#needsOf(operation, caller)) !== true) {
       return this.#proposeIfAllowed(caller, operation, options);
     }
-    return this.#proposeAnyway(operation, options, this.#authorOf(caller, this.machine.accessRevision));
+    return this.#proposeAllowed(operation, options, this.#authorOf(caller, this.machine.accessRevision));
   }
 
   /**
@@ -120,7 +120,7 @@ export class RequestHandler {
     const { accessRevision } = this.machine;
     const error = this.#gate?.refusal(caller, this.#needsOf(operation, caller)) ?? null;
     if (error !== null) throw error;
-    return await this.#proposeAnyway(operation, options, this.#authorOf(caller, accessRevision));
+    return await this.#proposeAllowed(operation, options, this.#authorOf(caller, accessRevision));
   }
 
   #needsOf(operation: Operation, { name }: Caller): readonly Need[] {
@@ -145,7 +145,7 @@ export class RequestHandler {
     if (caller !== null && lease !== null) this.#gate?.check(needsOfLease(lease, caller.name), caller);
   }
 
-  #proposeAnyway(operation: Operation, options: ProposeOptions, by = NOBODY): Promise<Done> {
+  #proposeAllowed(operation: Operation, options: ProposeOptions, by = NOBODY): Promise<Done> {
     const featureLevel = featureLevelOf(operation);
     if (featureLevel > this.machine.featureLevel) return this.#proposeIfUpgraded(operation, options, by);
     return this.#propose(operation, options, by);

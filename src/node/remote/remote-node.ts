@@ -113,12 +113,7 @@ export class RemoteNode {
 
   list(options?: ListOptions): Promise<ListAnswer> {
     const request = [0, METHOD.list, encodeOptions(options)];
-    const decode = (answer: readonly unknown[], frameBytes: number): ListAnswer => {
-      const page = listAnswer(answer, frameBytes);
-      if (options?.delimiter === undefined || page.folders !== undefined) return page;
-      throw new KvorumError('ERR_INVALID_ARGUMENT', 'this node does not know delimiter: it is older than the caller');
-    };
-    return this.#requester.longCall(request, decode, options?.signal);
+    return this.#requester.longCall(request, listAnswer, options?.signal);
   }
 
   async watch(options: WatchOptions = {}): Promise<Watch> {

@@ -87,7 +87,7 @@ const ofMembers = inArea('replica', [
   },
   {
     name: 'clock-of-member-ends-tokens',
-    file: 'src/node/api/group-api.ts',
+    file: 'src/node/api/replica-api.ts',
     about: 'Access tokens are made and expire by the clock of the cluster.',
     find: 'options.rules, replica.clock.wallTime)',
     replace: 'options.rules, () => env.wallTime())',

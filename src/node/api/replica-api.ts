@@ -1,4 +1,4 @@
-/** GroupApi has the calls that need the replica, and the leader's timed tasks. */
+/** ReplicaApi has the calls that need the replica, and the leader's timed tasks. */
 import type { AccessPolicy, AccessRules } from '../../machine/access/policy.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { MemberPart } from '../types/member-part.ts';
@@ -42,7 +42,7 @@ import { ShardApi, type ReportLoads } from './shards/shard-api.ts';
 import type { Limits, StoreOptions } from '../../api/kvorum-node.ts';
 import { WatchHub } from './watch-hub.ts';
 
-export interface GroupApiOptions {
+export interface ReplicaApiOptions {
   readonly replica: Replica;
   readonly env: Environment;
   readonly limits: Limits;
@@ -64,7 +64,7 @@ export interface GroupApiOptions {
   readonly initialPolicy: AccessPolicy | null;
 }
 
-export class GroupApi implements Coordination, MemberPart {
+export class ReplicaApi implements Coordination, MemberPart {
   readonly access: AccessApi;
   readonly kv: KvApi;
   readonly etcd: EtcdApi;
@@ -75,7 +75,7 @@ export class GroupApi implements Coordination, MemberPart {
   readonly counters: CounterApi;
   readonly shards: Shards;
   readonly watches: WatchHub;
-  readonly #options: GroupApiOptions;
+  readonly #options: ReplicaApiOptions;
   readonly #calls: RequestHandler;
   readonly #txn: TxnApi;
   readonly #keeper: LeaseExpirer;
@@ -87,7 +87,7 @@ export class GroupApi implements Coordination, MemberPart {
   /** Runs the timed tasks. The leader calls it at least every `KEEPER_EVERY_MS`. */
   readonly fastTick: () => void;
 
-  constructor(options: GroupApiOptions) {
+  constructor(options: ReplicaApiOptions) {
     const { replica, env, limits, warn } = options;
     this.#options = options;
     const gate = new AccessGate(options.rules, replica.clock.wallTime);
