@@ -52,10 +52,6 @@ export async function survey(cells: CellList, values: CellValues): Promise<Surve
 
 /** Runs `use` with the verified cells, and closes them afterwards. */
 export async function withCells<T>(list: CellList, values: CellValues, use: (cells: Cells) => Promise<T>): Promise<T> {
-  const cells = await connectCells(list, cellOptionsOf(values));
-  try {
-    return await use(cells);
-  } finally {
-    await cells.close();
-  }
+  await using cells = await connectCells(list, cellOptionsOf(values));
+  return await use(cells);
 }

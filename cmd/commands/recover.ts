@@ -220,12 +220,8 @@ async function confirm({ clusterId }: Survivor, given: string | undefined): Prom
   if (answer === undefined) {
     if (!process.stdin.isTTY) throw new UsageError(`confirm with --yes ${clusterId}`);
     const { createInterface } = await import('node:readline/promises');
-    const terminal = createInterface({ input: process.stdin, output: process.stderr });
-    try {
-      answer = await terminal.question(`Type the cluster id ${clusterId} to continue: `);
-    } finally {
-      terminal.close();
-    }
+    using terminal = createInterface({ input: process.stdin, output: process.stderr });
+    answer = await terminal.question(`Type the cluster id ${clusterId} to continue: `);
   }
   if (answer.trim() !== clusterId)
     throw new UsageError(`"${answer}" is not the id of this cluster: nothing was changed`);

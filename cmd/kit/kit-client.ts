@@ -54,8 +54,7 @@ export async function withKit<T>(
 async function otherCells(client: Client, { service, isList }: KitScope): Promise<number[]> {
   const { readCellRecord } = await import('../../src/client/cells/cell-tools.ts');
   const { shardCountOf, SHARDS, unlessForbidden } = await import('../../src/kit/tools.ts');
-  // Only a version without cells forbids this read.
-  const record = await unlessForbidden(readCellRecord(client));
+  const record = await readCellRecord(client);
   if (record === null || record.count === 1) return [];
   if (service !== undefined && (await unlessForbidden(shardCountOf(client, service))) === SHARDS) return [];
   const place = `the endpoints belong to cell ${record.index} of ${record.count}`;

@@ -8,13 +8,9 @@ import { UsageError } from '../exit.ts';
 export async function ask(question: string): Promise<string> {
   if (!process.stdin.isTTY) throw new UsageError('nothing was changed: without a terminal, confirm with --yes');
   const { createInterface } = await import('node:readline');
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    return await new Promise<string>((resolve) => {
-      terminal.once('close', () => resolve(''));
-      terminal.question(question, (answer) => resolve(answer.trim()));
-    });
-  } finally {
-    terminal.close();
-  }
+  using terminal = createInterface({ input: process.stdin, output: process.stderr });
+  return await new Promise<string>((resolve) => {
+    terminal.once('close', () => resolve(''));
+    terminal.question(question, (answer) => resolve(answer.trim()));
+  });
 }

@@ -1,5 +1,5 @@
 /** Opens an address in the browser of the user. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,17 +18,13 @@ export async function openBrowser(url: URL, environment: NodeJS.ProcessEnv): Pro
   const hasWindow = ['DISPLAY', 'WAYLAND_DISPLAY', 'BROWSER'].some((name) => (environment[name] ?? '') !== '');
   if (process.platform === 'linux' && !hasWindow) return false;
   if (url.hash === '') return await launch(url);
-  const folder = mkdtempSync(path.join(tmpdir(), 'kvorum-console-'));
-  try {
-    const file = path.join(folder, 'open.html');
-    const target = url.href.replaceAll('&', '&amp;').replaceAll('"', '&quot;');
-    writeFileSync(file, `<!doctype html><meta http-equiv="refresh" content="0;url=${target}">\n`, { mode: 0o600 });
-    const isOpen = await launch(pathToFileURL(file));
-    if (isOpen) await sleep(READ_MS);
-    return isOpen;
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  using folder = mkdtempDisposableSync(path.join(tmpdir(), 'kvorum-console-'));
+  const file = path.join(folder.path, 'open.html');
+  const target = url.href.replaceAll('&', '&amp;').replaceAll('"', '&quot;');
+  writeFileSync(file, `<!doctype html><meta http-equiv="refresh" content="0;url=${target}">\n`, { mode: 0o600 });
+  const isOpen = await launch(pathToFileURL(file));
+  if (isOpen) await sleep(READ_MS);
+  return isOpen;
 }
 
 /** Returns false if the program that starts browsers is missing. */

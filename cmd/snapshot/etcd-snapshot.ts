@@ -19,14 +19,10 @@ export async function withEtcdSnapshot<T>(
   use: (snapshot: EtcdSnapshot, bytes: number) => Promise<T> | T,
 ): Promise<T | null> {
   if (!(await isEtcdSnapshot(path))) return null;
-  const file = await open(path);
-  try {
-    const source = sourceOf(file, (await file.stat()).size);
-    const { readEtcdSnapshot } = await import('../../src/etcd/bolt/etcd-import.ts');
-    return await use(await readEtcdSnapshot(source), source.size);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path);
+  const source = sourceOf(file, (await file.stat()).size);
+  const { readEtcdSnapshot } = await import('../../src/etcd/bolt/etcd-import.ts');
+  return await use(await readEtcdSnapshot(source), source.size);
 }
 
 function sourceOf(file: FileHandle, size: number): ByteSource {

@@ -57,7 +57,8 @@ export function createApp(
     routerOptions: { maxParamLength: maxHeaderBytes(node.limits) },
     // Longer than any call can take: a client that is idle for this time is gone.
     connectionTimeout: 150_000,
-    keepAliveTimeout: options.keepAliveTimeoutMs ?? 72_000,
+    // Longer than the 60 s after which usual proxies close an idle connection.
+    keepAliveTimeout: 72_000,
     requestTimeout: options.requestTimeoutMs ?? 30_000,
     http: {
       maxHeaderSize: maxHeaderBytes(node.limits),

@@ -37,11 +37,6 @@ export interface ServeOptions extends HttpOptions {
    * 60,000 ms.
    */
   readonly streamStallMs?: number;
-  /**
-   * Idle connections are closed after this time. Default 72,000 ms, which is above the 60 s of
-   * usual proxies.
-   */
-  readonly keepAliveTimeoutMs?: number;
   /** Interval at which the files of `tls` are read. Default 10,000 ms. */
   readonly readCertificateEveryMs?: number;
 }

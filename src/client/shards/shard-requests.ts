@@ -2,7 +2,8 @@
 import type { ShardSpaceOptions } from '../../api/shards.ts';
 import type { Attempt, Stream } from '../transport/api.ts';
 import { queryOf, segment } from '../transport/http-call.ts';
-import { openStream, type HttpLink } from '../transport/http-link.ts';
+import { openStream } from '../transport/http-link.ts';
+import { StoreAndClusterRequests } from '../transport/store-and-cluster-requests.ts';
 import { array, boolean, jsonOf, malformed, number, object, string, type Json } from '../transport/wire-json.ts';
 import type {
   ShardsLeaveRequest,
@@ -18,57 +19,51 @@ import type {
   ShardUpdate,
 } from './messages.ts';
 
-export class ShardRequests {
-  readonly #link: HttpLink;
-
-  constructor(link: HttpLink) {
-    this.#link = link;
-  }
-
+export class ShardRequests extends StoreAndClusterRequests {
   async shardsCreate(
     { space, shards, ...settings }: ShardsCreateRequest,
     attempt: Attempt,
   ): Promise<{ readonly created: boolean }> {
     const json = { shards, ...settingsJson(settings) };
-    const answer = await this.#link.call({ method: 'PUT', path: spacePath(space), json }, attempt);
+    const answer = await this.link.call({ method: 'PUT', path: spacePath(space), json }, attempt);
     return { created: boolean(answer, 'created') };
   }
 
   async shardsConfigure({ space, ...settings }: ShardsConfigureRequest, attempt: Attempt): Promise<void> {
     const path = `${spacePath(space)}?create=false`;
-    await this.#link.call({ method: 'PUT', path, json: settingsJson(settings) }, attempt);
+    await this.link.call({ method: 'PUT', path, json: settingsJson(settings) }, attempt);
   }
 
   async shardsDelete(space: string, attempt: Attempt): Promise<{ readonly deleted: boolean }> {
-    const answer = await this.#link.call({ method: 'DELETE', path: spacePath(space) }, attempt);
+    const answer = await this.link.call({ method: 'DELETE', path: spacePath(space) }, attempt);
     return { deleted: boolean(answer, 'deleted') };
   }
 
   async shardsList(attempt: Attempt): Promise<readonly ShardSpaceInfo[]> {
-    return array(await this.#link.get('/v1/shards', attempt), 'spaces').map((space) =>
+    return array(await this.link.get('/v1/shards', attempt), 'spaces').map((space) =>
       spaceInfo(object(space, 'a space')),
     );
   }
 
   async shardsGet(space: string, attempt: Attempt): Promise<ShardMap> {
-    return shardMap(await this.#link.get(spacePath(space), attempt));
+    return shardMap(await this.link.get(spacePath(space), attempt));
   }
 
-  shardsWatch(
+  async shardsWatch(
     { space, idleMs }: { readonly space: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ShardUpdate>> {
-    return openStream(this.#link, spacePath(space), idleMs, attempt, ({ data }) => shardUpdate(jsonOf(data)));
+    return await openStream(this.link, spacePath(space), idleMs, attempt, ({ data }) => shardUpdate(jsonOf(data)));
   }
 
   async shardsJoin({ space, ...request }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {
-    return joinAnswer(await this.#link.post(`${spacePath(space)}/instances`, joinJson(request), attempt));
+    return joinAnswer(await this.link.post(`${spacePath(space)}/instances`, joinJson(request), attempt));
   }
 
   async shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
     const { space, name, ...sync } = request;
     const path = `${spacePath(space)}/instances/${segment(name)}/sync`;
-    return syncAnswer(await this.#link.post(path, sync, attempt));
+    return syncAnswer(await this.link.post(path, sync, attempt));
   }
 
   async shardsLeave(
@@ -77,11 +72,11 @@ export class ShardRequests {
   ): Promise<{ readonly left: boolean }> {
     const query = queryOf({ lease, ...(abandon && { abandon }) });
     const path = `${spacePath(space)}/instances/${segment(name)}${query}`;
-    return { left: boolean(await this.#link.call({ method: 'DELETE', path }, attempt), 'left') };
+    return { left: boolean(await this.link.call({ method: 'DELETE', path }, attempt), 'left') };
   }
 
   async shardsMove({ space, shard, to }: ShardsMoveRequest, attempt: Attempt): Promise<void> {
-    await this.#link.post(`${spacePath(space)}/move`, { shard, to }, attempt);
+    await this.link.post(`${spacePath(space)}/move`, { shard, to }, attempt);
   }
 }
 

@@ -1,4 +1,7 @@
-/** Transport that uses the HTTP API through `fetch`, or a function like it. */
+/**
+ * Transport that uses the HTTP API through `fetch`, or a function like it. This class has the calls
+ * for one key, and its base classes have the others.
+ */
 import type { CallGroups } from '../../api/call-table.ts';
 import {
   type AnswerOf,
@@ -27,7 +30,6 @@ import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { checkCursor, commonRange } from './list-range.ts';
 import { checkRelease } from './node-answer.ts';
 import { HttpLink, type HttpLinkOptions, type HttpRequest } from './http-link.ts';
-import { StoreAndClusterRequests } from './store-and-cluster-requests.ts';
 import { KvorumError } from '../../errors.ts';
 import { ShardRequests } from '../shards/shard-requests.ts';
 import {
@@ -48,30 +50,18 @@ import {
 
 const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
-type Methods = Record<string, (...args: unknown[]) => unknown>;
-type MethodsOf<T> = Pick<T, keyof T>;
-
-// The constructor adds these methods.
-// oxlint-disable-next-line typescript/no-unsafe-declaration-merging
-export interface FetchTransport extends MethodsOf<StoreAndClusterRequests & ShardRequests> {}
-
-// oxlint-disable-next-line typescript/no-unsafe-declaration-merging
-export class FetchTransport implements ClientTransport {
-  readonly #link: HttpLink;
-
+export class FetchTransport extends ShardRequests implements ClientTransport {
   /** `base`: see `baseUrlOf`. */
   constructor(base: string, options: HttpLinkOptions) {
-    this.#link = new HttpLink(base, options);
-    addMethods(this, new StoreAndClusterRequests(this.#link));
-    addMethods(this, new ShardRequests(this.#link));
+    super(new HttpLink(base, options));
   }
 
   get endpoint(): string {
-    return this.#link.base;
+    return this.link.base;
   }
 
   get servedBy(): string | null {
-    return this.#link.servedBy;
+    return this.link.servedBy;
   }
 
   async call<G extends Group, M extends RegularMethod<G>>(
@@ -81,20 +71,20 @@ export class FetchTransport implements ClientTransport {
     attempt: Attempt,
   ): Promise<AnswerOf<CallGroups[G][M]>> {
     const spec = regularSpec(group, method);
-    const answer = await this.#link.call(requestOf(spec, args), attempt);
+    const answer = await this.link.call(requestOf(spec, args), attempt);
     return answerOf(spec.returns, answer) as AnswerOf<CallGroups[G][M]>;
   }
 
   async put({ key, value, contentType, lease, prev, condition }: PutRequest, attempt: Attempt): Promise<PutAnswer> {
     const path = keyPath(key, { lease, prev });
     const headers = { 'content-type': contentType, ...conditionHeaders(condition) };
-    const answer = await this.#link.call({ method: 'PUT', path, headers, body: value }, attempt).catch(withRawEntry);
+    const answer = await this.link.call({ method: 'PUT', path, headers, body: value }, attempt).catch(withRawEntry);
     return { revision: number(answer, 'revision'), created: boolean(answer, 'created'), ...prevOf(answer) };
   }
 
   async get({ key, revision, consistency, isAuthor }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
     if (isAuthor) {
-      const answer = await this.#link.get(keyPath(key, { versions: true }), attempt);
+      const answer = await this.link.get(keyPath(key, { versions: true }), attempt);
       return { entry: null, author: stringOrNull(object(array(answer, 'versions')[0], 'a version'), 'modifiedBy') };
     }
     const request: HttpRequest = {
@@ -103,7 +93,7 @@ export class FetchTransport implements ClientTransport {
       headers: { accept: ENTRY_TYPE },
     };
     try {
-      return { entry: entryOfJson(await this.#link.call(request, attempt)) };
+      return { entry: entryOfJson(await this.link.call(request, attempt)) };
     } catch (error) {
       if (KvorumError.is(error, 'ERR_KEY_NOT_FOUND')) return { entry: null };
       throw error;
@@ -113,7 +103,7 @@ export class FetchTransport implements ClientTransport {
   async delete({ key, prev, condition }: DeleteRequest, attempt: Attempt): Promise<DeleteAnswer> {
     const path = keyPath(key, { prev });
     const headers = conditionHeaders(condition);
-    const answer = await this.#link.call({ method: 'DELETE', path, headers }, attempt).catch(withRawEntry);
+    const answer = await this.link.call({ method: 'DELETE', path, headers }, attempt).catch(withRawEntry);
     return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
   }
 
@@ -122,7 +112,7 @@ export class FetchTransport implements ClientTransport {
     const { prefix, start, end, ...options } = request;
     const isCut = Boolean(start?.length) || Boolean(end?.length);
     const span = prefix === undefined ? boundsJson(start, end) : spanJson(isCut ? commonRange(request) : { prefix });
-    const answer = await this.#link.get(`/v1/kv${queryOf({ ...span, ...options })}`, attempt);
+    const answer = await this.link.get(`/v1/kv${queryOf({ ...span, ...options })}`, attempt);
     return {
       revision: number(answer, 'revision'),
       entries: array(answer, 'entries').map(listed),
@@ -132,7 +122,7 @@ export class FetchTransport implements ClientTransport {
   }
 
   async cluster(attempt: Attempt): Promise<ClusterInfo> {
-    const answer = await this.#link.get('/v1/cluster', attempt);
+    const answer = await this.link.get('/v1/cluster', attempt);
     array(answer, 'members');
     string(answer, 'clusterId');
     const cluster = answer as unknown as ClusterInfo;
@@ -145,14 +135,6 @@ export class FetchTransport implements ClientTransport {
 }
 
 // --- requests -----------------------------------------------------------------
-
-/** Gives a transport the methods of `requests`. An invalid argument becomes a rejection. */
-function addMethods(transport: object, requests: object): void {
-  const [to, from] = [transport, requests] as [Methods, Methods];
-  for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(from))) {
-    if (name !== 'constructor') to[name] = async (...args) => from[name]!(...args);
-  }
-}
 
 /**
  * Path of a key that no URL parser or proxy changes. A key that one could change (`.` and `..`, a

@@ -39,14 +39,14 @@ import {
 } from './wire-json.ts';
 
 export class StoreAndClusterRequests {
-  readonly #link: HttpLink;
+  protected readonly link: HttpLink;
 
   constructor(link: HttpLink) {
-    this.#link = link;
+    this.link = link;
   }
 
   async txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
-    const answer = await this.#link.post('/v1/txn', txnJson(request), attempt);
+    const answer = await this.link.post('/v1/txn', txnJson(request), attempt);
     return {
       revision: number(answer, 'revision'),
       succeeded: boolean(answer, 'succeeded'),
@@ -57,7 +57,7 @@ export class StoreAndClusterRequests {
   async deleteRange(span: KeySpan, attempt: Attempt): Promise<DeleteAnswer> {
     if ('prefix' in span) {
       const path = `/v1/kv${queryOf(span.prefix.length === 0 ? { all: true } : spanJson(span))}`;
-      const answer = await this.#link.call({ method: 'DELETE', path }, attempt);
+      const answer = await this.link.call({ method: 'DELETE', path }, attempt);
       return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted') };
     }
     // The HTTP call for deletion takes a prefix only.
@@ -68,11 +68,11 @@ export class StoreAndClusterRequests {
   }
 
   async compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {
-    const answer = await this.#link.post('/v1/compact', { revision }, attempt);
+    const answer = await this.link.post('/v1/compact', { revision }, attempt);
     return { compactedRevision: number(answer, 'compactedRevision') };
   }
 
-  watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
+  async watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
     const { span, from, after, prev, filter, folders, idleMs } = request;
     const keys =
       'key' in span ? keyJson('key', span.key) : 'prefix' in span ? spanJson(span) : boundsJson(span.start, span.end);
@@ -88,15 +88,15 @@ export class StoreAndClusterRequests {
       ...(after !== null && { 'last-event-id': after }),
       ...(folders !== undefined && { 'kvorum-folders': folders }),
     };
-    return openStream(this.#link, `/v1/watch${queryOf(query)}`, idleMs, attempt, parse, headers);
+    return await openStream(this.link, `/v1/watch${queryOf(query)}`, idleMs, attempt, parse, headers);
   }
 
   async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
-    return leaseInfo(await this.#link.get(leasePath(id), attempt));
+    return leaseInfo(await this.link.get(leasePath(id), attempt));
   }
 
   async leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]> {
-    const answer = await this.#link.get(`/v1/leases${queryOf({ after })}`, attempt);
+    const answer = await this.link.get(`/v1/leases${queryOf({ after })}`, attempt);
     return array(answer, 'leases').map((lease) => leaseInfo(object(lease, 'a lease')));
   }
 
@@ -106,30 +106,33 @@ export class StoreAndClusterRequests {
   ): Promise<readonly LockInfo[]> {
     checkType('prefix', prefix, 'string');
     const query = queryOf({ prefix: prefix || undefined, after });
-    const answer = await this.#link.get(`/v1/locks${query}`, attempt);
+    const answer = await this.link.get(`/v1/locks${query}`, attempt);
     return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));
   }
 
-  electionObserve(
+  async electionObserve(
     { name, idleMs }: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ElectionInfo>> {
-    return openStream(this.#link, `${electionPath(name)}/observe`, idleMs, attempt, ({ data }) =>
+    return await openStream(this.link, `${electionPath(name)}/observe`, idleMs, attempt, ({ data }) =>
       electionInfo(jsonOf(data)),
     );
   }
 
   async members(attempt: Attempt): Promise<readonly MemberInfo[]> {
-    return memberList(await this.#link.get('/v1/cluster/members', attempt));
+    return memberList(await this.link.get('/v1/cluster/members', attempt));
   }
 
   async upgrade(attempt: Attempt): Promise<UpgradeAnswer> {
-    const answer = await this.#link.post('/v1/cluster/upgrade', {}, attempt);
+    const answer = await this.link.post('/v1/cluster/upgrade', {}, attempt);
     return { featureLevel: number(answer, 'featureLevel'), changed: boolean(answer, 'changed') };
   }
 
-  membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
-    return openStream(this.#link, '/v1/cluster/watch', idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
+  async membersWatch(
+    { idleMs }: { readonly idleMs: number },
+    attempt: Attempt,
+  ): Promise<Stream<readonly MemberInfo[]>> {
+    return await openStream(this.link, '/v1/cluster/watch', idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
   }
 }
 
