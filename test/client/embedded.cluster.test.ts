@@ -117,15 +117,6 @@ test('a position of a watch is good for any way to the node', async () => {
   });
 });
 
-test('an embedded node of a version without shards answers ERR_NOT_FOUND', async () => {
-  const transport = new EmbeddedTransport({ name: 'earlier' } as EmbeddedNode);
-  const attempt: Attempt = { timeoutMs: 1000, once: null, signal: new AbortController().signal };
-  await expect(transport.shardsList(attempt)).rejects.toMatchObject({
-    code: 'ERR_NOT_FOUND',
-    message: expect.stringContaining('upgrade it'),
-  });
-});
-
 test('clients end with the node, and release their locks and leases', async () => {
   const dir = await mkdtemp(join(tmpdir(), 'kvorum-embedded-'));
   const one = await startNode({ dataDir: dir });

@@ -11,8 +11,8 @@ interface Versions {
   readonly protocols?: readonly [number, number] | null;
 }
 
-const NEW: Versions = { version: '0.2.0', featureLevel: 3, protocols: [1, 2] };
-const OLD: Versions = { version: '0.1.0', featureLevel: 2, protocols: [1, 1] };
+const NEW: Versions = { version: '0.11.0', featureLevel: 3, protocols: [1, 2] };
+const OLD: Versions = { version: '0.10.0', featureLevel: 2, protocols: [1, 1] };
 const UNKNOWN: Versions = { version: null, featureLevel: null, protocols: null, health: 'unreachable' };
 
 let nodes: FakeNode[];
@@ -52,8 +52,8 @@ describe('kvorum upgrade', () => {
         'cluster 77, feature level 2',
         '',
         'NAME  ROLE   HEALTH       VERSION  SUPPORTS  PROTOCOL',
-        'n1    voter  alive        0.2.0    3         1-2',
-        'n2    voter  alive        0.1.0    2         1',
+        'n1    voter  alive        0.11.0   3         1-2',
+        'n2    voter  alive        0.10.0   2         1',
         'n3    voter  unreachable  -        -         -',
         '',
         'next: upgrade n2, one at a time; until then, members can go back to the older version',
