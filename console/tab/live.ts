@@ -191,8 +191,7 @@ let logPosition: number | null = null;
 
 function takeStats(frame: StatsFrame): void {
   const position = logPositionOf(frame, cluster.value?.name ?? null);
-  const hasWrites = frame.members.some(({ now }) => (now?.writes ?? 0) > 0);
-  if (position === null ? hasWrites : position !== logPosition) changes.value++;
+  if (position !== logPosition) changes.value++;
   logPosition = position;
   series.value = mergeStats(series.value, frame);
   samples.value = addSample(samples.value, frame);
