@@ -22,7 +22,8 @@ const EAGER = [
 
 /** Modules that fastify, libp2p, pino and prom-client load for features that no node uses. */
 const UNUSED = [
-  // The summaries of prom-client.
+  // Two parts of prom-client.
+  './lib/pushgateway',
   './lib/summary',
   '@chainsafe/as-sha256',
   '@fastify/ajv-compiler',
