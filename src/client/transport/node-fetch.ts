@@ -110,7 +110,7 @@ function unsent(cause: Error & { readonly code?: string }): Error {
   return Object.assign(new Error(cause.message, { cause }), { code: cause.code, syscall: 'connect' });
 }
 
-/** Returns an agent for one endpoint. Its idle connections do not outlast the client for long. */
+/** Returns an agent for one endpoint. It closes idle connections after a short time. */
 function createAgent(http: typeof Http, ca: string | undefined): Http.Agent {
   // The global agent has the proxy and the certificates of the process.
   const { options } = http.globalAgent as { readonly options?: Http.AgentOptions };

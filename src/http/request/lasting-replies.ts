@@ -1,4 +1,4 @@
-/** Responses that outlast the slot of their request: event streams and downloads. */
+/** Sends event streams and downloads, which continue after their request has freed its slot. */
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
 import { checkStreamForm, isChunked } from './chunked-sink.ts';

@@ -24,7 +24,7 @@ const ONE_WRITE_BYTES = 8 * 1024;
 export interface BatchPart {
   readonly body: Uint8Array;
   readonly isFirst: boolean;
-  /** Called once, also if the client is gone. */
+  /** Called once, even if the client has disconnected. */
   answer(answer: BatchedAnswer): void;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The first log entries of a cluster, which its first members write by themselves, without an
+ * The first log entries of a cluster, which each initial member writes locally, without an
  * election (docs/adr/README.md#d13).
  *
  * Entry 1 is the member map that all first members agreed on, as a configuration. Its bytes are the
