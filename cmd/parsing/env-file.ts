@@ -35,7 +35,7 @@ export function parseEnvFile(bytes: Uint8Array): EnvFile {
     const bare = keyword === undefined && quoted === '' ? rest : rest.replace(COMMENT, '');
     const value = unquote(quoted) + unescape(bare);
     if (name === undefined) {
-      if (!/^[#;]/u.test(statement)) warn('is left out: it is not NAME=VALUE');
+      if (!/^[#;]/u.test(statement)) warn('is left out: it is not NAME=VALUE in UTF-8');
     } else if (/[\0\uFFFD]/u.test(value)) {
       warn('is left out: save the file as UTF-8');
     } else if (keyword !== undefined && ofSystemd.has(name)) {

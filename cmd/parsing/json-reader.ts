@@ -7,7 +7,8 @@ import { printParseErrorCode, visit, type JSONVisitor } from 'jsonc-parser';
 
 const CAUSES: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> = {
   InvalidSymbol:
-    'this is not JSON: text needs straight double quotes ("), a comment begins with //, and invisible characters must go',
+    'this is not JSON: text needs straight double quotes ("), a comment begins with //, and invisible characters must go. ' +
+    'If the file is in UTF-16, save it as UTF-8',
   InvalidNumberFormat: 'the number is malformed',
   PropertyNameExpected: 'a key in double quotes is missing',
   ValueExpected: 'a value is missing',

@@ -22,7 +22,7 @@ test.each([
   ['A=b # c', 'b # c', 'line 1 has a #'],
   ['A="b\n', 'b\n', 'without an end'],
   ['A=b\nexport A=c', 'b', 'line 2 is left out'],
-  ['set -a\nA=b', 'b', 'not NAME=VALUE'],
+  ['set -a\nA=b', 'b', 'not NAME=VALUE in UTF-8'],
   ['export A="$PATH:/opt"', undefined, 'only a shell'],
   ['export A=$(cat key)', undefined, 'only a shell'],
   ['export A=a"b c"', undefined, 'only a shell'],

@@ -14,6 +14,13 @@ test('a JSON file is read in the encoding of its byte order mark', () => {
   expect(() => parseJsonFile(Buffer.from('"Zürich"', 'latin1'))).toThrow('save the file as UTF-8');
 });
 
+test('UTF-16 without a byte order mark is refused with the advice to save it as UTF-8', () => {
+  for (const text of ['{"city": "Bern"}', '{"city": "Zürich"}', '[]']) {
+    const utf16 = Buffer.from(text, 'utf16le');
+    for (const bytes of [utf16, Buffer.from(utf16).swap16()]) expect(() => parseJsonFile(bytes)).toThrow('as UTF-8');
+  }
+});
+
 test('comments and trailing commas are accepted, and text that looks like them stays', () => {
   const text = `// Why the rule is there.
     { "url": "http://a/*b*/", /* inline */ "read": ["a,]", "b",], } // end`;
