@@ -12,6 +12,9 @@ import { invalidOption } from '../../../../errors.ts';
 import type { Deadline } from '../../api/types.ts';
 import type { WaitRequest } from '../run-types.ts';
 
+/** The zone is required, since the owners of a run may be in different zones. */
+const ISO_DATE = /^(\d{4}-\d\d-\d\d)(?:T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/u;
+
 export interface WaitLimit {
   /** In a form that all releases can read in a journal. A date is a number of milliseconds. */
   readonly duration: number | string;
@@ -64,13 +67,10 @@ function timeOf(given: Duration | Deadline): number | null {
   return (given as { readonly epochMilliseconds?: number }).epochMilliseconds ?? Number.NaN;
 }
 
-/** A time needs a zone, since the owners of a run may be in different zones. A day is in UTC. */
 function parseDate(text: string): number {
-  try {
-    return Temporal.Instant.from(text.includes('T') ? text : `${text}T00:00Z`).epochMilliseconds;
-  } catch {
-    return Number.NaN;
-  }
+  const day = ISO_DATE.exec(text)?.[1] ?? '';
+  // Date.parse takes 30 February for a day in March.
+  return new Date(day).getUTCDate() === Number(day.slice(-2)) ? Date.parse(text) : Number.NaN;
 }
 
 /** Returns the time from which a wait counts, or null for the present. `reading`: see RunClock. */

@@ -83,7 +83,9 @@ test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a
 });
 
 test.each([
-  ...[new Date(0), '2001-02-28', '2001-02-28T23:30-05:00'].map((date) => [date, 'finished'] as const),
+  ...[new Date(0), '2001-02-28', '2001-02-28T23:30-05:00', '2001-02-28T24:00Z'].map(
+    (date) => [date, 'finished'] as const,
+  ),
   ...[new Date(Number.NaN), '2001-02-30', '2001-02-28T09:00', '2001-02-28T25:00Z', '2001-'].map(
     (date) => [date, 'held'] as const,
   ),
