@@ -47,3 +47,33 @@ test.each(CASES)('runs, results and events continue while %s is %s', async (name
   for (const id of ['a', 'b', 'c']) await order(id);
   expect(cluster.now - before).toBeLessThan(hasPause ? 10_000 : 5000);
 });
+
+test.each(['n1', 'n2', 'n3'])(
+  'the calls of a producer move its watch off %s, which freezes after a pause',
+  async (name) => {
+    const cluster = await simCluster({ seed: 35 });
+    onTestFinished(() => cluster.close());
+    const open = () => service('orders', { cluster: cluster.client(), environment: kitEnvironment(cluster) });
+    const [worker, caller] = [open(), open()];
+    worker.flow('pay', (run) => run.step('charge', () => 'charged'));
+    await cluster.run(worker.start());
+    await cluster.run(caller.start({ producer: true }));
+    let orders = 0;
+    const order = () => caller.execute({ name: 'pay' }, `order-${orders++}`, null);
+    await cluster.run(order());
+    await cluster.advance(3000);
+    cluster.node(name).pause();
+    await cluster.run(order());
+    cluster.node(name).resume();
+    await cluster.advance(400);
+    cluster.node(name).pause();
+    const frozenAt = cluster.now;
+    while (cluster.now - frozenAt < 7000) {
+      await cluster.run(order());
+      await cluster.advance(200);
+    }
+    const before = cluster.now;
+    for (let i = 0; i < 2; i++) await cluster.run(order());
+    expect(cluster.now - before).toBeLessThan(1000);
+  },
+);

@@ -42,7 +42,7 @@ const MAX_WAITING_SESSIONS = 16;
 const SESSION_IDLE_MS = 300_000;
 /** Time limit for revoking a session. A session that is not revoked ends with its lease. */
 const REVOKE_TIMEOUT_MS = 1000;
-/** Limits the probes of endpoints that have only streams, since a client may renew many leases. */
+/** Shortest interval between the probes of endpoints that have only streams. */
 const STREAM_PROBE_MS = 3000;
 
 class PendingAttempt implements Attempt {
@@ -162,7 +162,7 @@ export class Caller {
           call.isOpen = false;
           this.hasAnswered = true;
           options.onAnswer?.(race.last);
-          if (options.isRenewal === true) this.#probeStreams(race.last);
+          this.#probeStreams(race.last);
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
           return result;
         } catch (thrown) {
@@ -265,7 +265,7 @@ export class Caller {
 
   /**
    * Streams stay at their endpoint when the calls leave it, for example after a short pause of its
-   * node. No call would then notice that the node freezes, so renewals probe such endpoints.
+   * node. No call would then notice that the node freezes, so a probe follows a call elsewhere.
    */
   #probeStreams(answering: Endpoint): void {
     const now = this.environment.now();
