@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import http, { ServerResponse, type IncomingMessage } from 'node:http';
 import http2 from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import net, { type AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
@@ -291,6 +291,22 @@ test('an endless event stream is closed, and only when its own shard moves', asy
   // The stream passes through the other instance, whose server could not close otherwise.
   await Promise.all([other.instance.close(), expect(text(staying)).rejects.toThrow('aborted')]);
 });
+
+test.each(['owner', 'other'] as const)(
+  'a handoff resets the stream of a caller with HTTP/1.0 at the %s',
+  async (at) => {
+    const started = await start((_, response) => response.writeHead(200, STREAM).write(':\n\n'));
+    const socket = net.connect((started[at].server.address() as AddressInfo).port, '127.0.0.1');
+    socket.write('GET / HTTP/1.0\r\nkey: 42\r\n\r\n');
+    await once(socket, 'data');
+    const { space, other } = started;
+    const shard = await space.shardOf('42');
+    await Promise.all([
+      expect(once(socket, 'end')).rejects.toThrow('ECONNRESET'),
+      space.move(shard, other.instance.name),
+    ]);
+  },
+);
 
 test('an old subscription that passes through an instance is closed with that instance', async () => {
   const { other } = await start((_, response) => response.writeHead(200, STREAM).write(':\n\n'), '', 3000);

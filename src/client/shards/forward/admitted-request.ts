@@ -31,11 +31,24 @@ export function admittedRequest({ request, response, ended }: Exchange): Admitte
     },
     close() {
       // After `end`, the handler's next write would raise an error that nothing catches.
-      response.destroy();
+      cutOff(response);
       // The response to an upgrade may have no socket.
       if (isWebSocket(request)) request.socket.destroy();
     },
   };
+}
+
+/**
+ * Breaks the connection of an unfinished response. In HTTP/1.0, which proxies such as nginx may
+ * use, an orderly close marks the end of a whole body, so such a caller gets a TCP reset.
+ */
+export function cutOff(response: ServerResponse): void {
+  try {
+    if (response.req.httpVersion === '1.0') response.socket?.resetAndDestroy();
+  } catch {
+    // Node.js cannot reset a socket with TLS, or a Unix socket.
+  }
+  response.destroy();
 }
 
 /** `getHeader` also knows the headers of `writeHead`, because `forward` has set one before. */

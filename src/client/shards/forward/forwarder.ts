@@ -16,7 +16,7 @@ import type { AdmittedRequest } from '../drain/admissions.ts';
 import { streamWaitMs, type StreamLimits } from '../drain/stream-wait.ts';
 import { ADMITTED_HEADER, hintIn, OWNER_HEADER, ownerHeader, type NotOwnerError } from '../not-owner.ts';
 import { Lookup, nextOwner, ROUTE_BACKOFF, withoutAddress } from '../routing.ts';
-import { admittedRequest, isEventStream, obstacleOf } from './admitted-request.ts';
+import { admittedRequest, cutOff, isEventStream, obstacleOf } from './admitted-request.ts';
 import { CALLER_HEADER, restoreCaller, signCaller } from './signed-caller.ts';
 import { sendToOwner, type Exchange, type Refusal } from './owner-hop.ts';
 import { hasMadeHop, headersForOwner, removeMarker } from './proxy-headers.ts';
@@ -93,7 +93,7 @@ export class Forwarder {
     const { environment } = this.#context.caller;
     for (const [response, method] of this.#routed) {
       const endsAt = began + streamWaitMs(method, this.#instance.limits());
-      const close = (): void => void (this.#routed.has(response) && isEventStream(response) && response.destroy());
+      const close = (): void => void (this.#routed.has(response) && isEventStream(response) && cutOff(response));
       if (endsAt <= environment.now()) close();
       else environment.after(endsAt - environment.now(), close, true);
     }
@@ -178,7 +178,7 @@ function endOf({ socket }: IncomingMessage, response: ServerResponse): AbortSign
 /** Answers in the format of Kvorum's own HTTP API (RFC 9457). */
 function answerWith(thrown: unknown, { request, response }: Exchange): void {
   // The caller must not take half an answer for a whole one.
-  if (response.headersSent) return void response.destroy();
+  if (response.headersSent) return cutOff(response);
   const error = KvorumError.is(thrown)
     ? thrown
     : new KvorumError('ERR_HTTP_RESPONSE', `cannot forward: ${messageOf(thrown)}`);
