@@ -286,3 +286,12 @@ test('with `ca`, an attempt whose TLS handshake hangs ends after 10 s, and was n
   vi.advanceTimersByTime(10_000);
   await expect(asked).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'none' });
 });
+
+test('batches and transactions get their next turn if timers were faked before the import', async () => {
+  const code = `
+    process.getBuiltinModule('node:test').mock.timers.enable();
+    const { realImmediate } = await import('${SOURCES}client/transport/builtin.ts');
+    realImmediate(() => console.log('next turn'));`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', code]);
+  expect(stdout).toBe('next turn\n');
+});

@@ -47,7 +47,7 @@ const dispatcher = (agent: string): string =>
 const PROXY_AGENT = dispatcher('ProxyAgent({ uri: proxy, pipelining: 0 })');
 const MOCK_AGENT = `${dispatcher('MockAgent()')}
   agent.get(url).intercept({ method: 'PUT', path: /kv/ }).reply(200, () => (count('mock'), answer), { headers }).persist();`;
-const FAKE_TIMERS = `require('@sinonjs/fake-timers').install({ toNotFake: ['nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });`;
+const FAKE_TIMERS = `require('@sinonjs/fake-timers').install({ toNotFake: ['nextTick', 'queueMicrotask'] });`;
 /** All names lead to this machine, until `code` is set. */
 const NAME_SERVER = `let code; const dns = require('dns');
   dns.promises.lookup = async (hostname) => {
@@ -74,7 +74,7 @@ const TABLE: Readonly<Record<string, Row>> = {
   },
   'spans of undici': { before: UNDICI_SPANS, counts: { node: 2, spans: 2 } },
   'spans of both': { before: HTTP_SPANS + UNDICI_SPANS, counts: { node: 2, spans: 2 } },
-  'fake timers with a real setImmediate': { between: FAKE_TIMERS, counts: { node: 2 } },
+  'fake timers and an idle connection': { between: FAKE_TIMERS, counts: { node: 2 } },
   'the same over HTTPS': { between: FAKE_TIMERS, isSecure: true, counts: { node: 2 } },
   'a name server that fails': {
     before: NAME_SERVER,

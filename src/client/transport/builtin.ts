@@ -5,7 +5,7 @@ import type * as Crypto from 'node:crypto';
 import type * as Dns from 'node:dns';
 import type * as Fs from 'node:fs';
 import type * as Http from 'node:http';
-import type * as Timers from 'node:timers';
+import type * as Timers from 'node:timers/promises';
 import type * as Tls from 'node:tls';
 import type * as Zlib from 'node:zlib';
 
@@ -17,7 +17,7 @@ interface Builtins {
   readonly 'node:fs': typeof Fs;
   readonly 'node:http': typeof Http;
   readonly 'node:https': typeof Http;
-  readonly 'node:timers': typeof Timers;
+  readonly 'node:timers/promises': typeof Timers;
   readonly 'node:tls': typeof Tls;
   readonly 'node:zlib': typeof Zlib;
 }
@@ -28,5 +28,10 @@ export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefi
   return process?.getBuiltinModule?.(name);
 }
 
-/** `setImmediate`, taken before a test can fake it. Undefined in a browser. */
-export const realImmediate = builtin('node:timers')?.setImmediate;
+const scheduler = builtin('node:timers/promises')?.scheduler;
+
+/**
+ * Runs a task at the end of this turn of the event loop. Undefined in a browser. `setImmediate`
+ * would not do, because a test may fake it before this file loads, even that of `node:timers`.
+ */
+export const realImmediate = scheduler && ((task: () => void): void => void scheduler.yield().then(task));

@@ -8,6 +8,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
+import { realImmediate } from './builtin.ts';
 import type { HttpAnswer } from './http-link.ts';
 import { FETCH_HEADERS, MessageAnswer } from './message-answer.ts';
 
@@ -23,6 +24,9 @@ interface Dispatcher {
 
 /** Key under which all copies of undici 8, the version in Node.js 26, share their dispatcher. */
 const DISPATCHER = Symbol.for('undici.globalDispatcher.2');
+
+/** Undefined in a browser, which has no dispatcher either. */
+const loadedImmediate: unknown = Reflect.get(globalThis, 'setImmediate');
 
 let last: { readonly fetch: unknown; readonly isOfNodeJs: boolean } | undefined;
 
@@ -43,12 +47,29 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     signal?.addEventListener('abort', abort);
     const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
     // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
-    dispatcher.request!({ ...request, maxRedirections: 0, allowH2: false }, (error, answer) => {
-      signal?.removeEventListener('abort', abort);
-      if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
-      else reject(error);
-    });
+    withRealImmediate(() =>
+      dispatcher.request!({ ...request, maxRedirections: 0, allowH2: false }, (error, answer) => {
+        signal?.removeEventListener('abort', abort);
+        if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
+        else reject(error);
+      }),
+    );
   });
+}
+
+/**
+ * undici waits for the global `setImmediate` before it sends on an idle connection, so a request
+ * would hang if a test has faked that function. undici schedules the wait before `send` returns.
+ */
+function withRealImmediate(send: () => void): void {
+  const current: unknown = Reflect.get(globalThis, 'setImmediate');
+  if (current === loadedImmediate) return send();
+  Reflect.set(globalThis, 'setImmediate', realImmediate);
+  try {
+    send();
+  } finally {
+    Reflect.set(globalThis, 'setImmediate', current);
+  }
 }
 
 /** Returns undefined unless the global `fetch` is that of Node.js, with a known undici. */
