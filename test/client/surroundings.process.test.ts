@@ -76,6 +76,20 @@ const TABLE: Readonly<Record<string, Row>> = {
   'spans of both': { before: HTTP_SPANS + UNDICI_SPANS, counts: { node: 2, spans: 2 } },
   'fake timers and an idle connection': { between: FAKE_TIMERS, counts: { node: 2 } },
   'the same over HTTPS': { between: FAKE_TIMERS, isSecure: true, counts: { node: 2 } },
+  'fake timers from before the import, which advance': {
+    before: FAKE_TIMERS,
+    between: 'setImmediate.clock.tick(1);',
+    counts: { node: 2 },
+  },
+  'fake timers and a limit of one connection': {
+    before: dispatcher('Agent({ connections: 1 })') + FAKE_TIMERS,
+    counts: { node: 2 },
+  },
+  'a wrapper of setImmediate, and an interceptor that calls it': {
+    before: dispatcher('Agent().compose((next) => (...all) => setImmediate(next, ...all).hasRef())'),
+    between: 'globalThis.setImmediate = (...all) => nextTurn(...all);',
+    counts: { node: 2 },
+  },
   'a name server that fails': {
     before: NAME_SERVER,
     between: `code = 'EAI_AGAIN';`,

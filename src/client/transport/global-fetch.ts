@@ -25,10 +25,8 @@ interface Dispatcher {
 /** Key under which all copies of undici 8, the version in Node.js 26, share their dispatcher. */
 const DISPATCHER = Symbol.for('undici.globalDispatcher.2');
 
-/** Undefined in a browser, which has no dispatcher either. */
-const loadedImmediate: unknown = Reflect.get(globalThis, 'setImmediate');
-
 let last: { readonly fetch: unknown; readonly isOfNodeJs: boolean } | undefined;
+let lastImmediate: { readonly schedule: unknown; readonly isFake: boolean } | undefined;
 
 /** The choice is made for each request, because a program may change both at any time. */
 export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer> {
@@ -47,8 +45,8 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
     signal?.addEventListener('abort', abort);
     const request = { origin: url.slice(0, pathAt), path: url.slice(pathAt), method, headers, body, signal };
     // With HTTP/2, a timeout ends only its stream, so each retry would use the silent connection.
-    withRealImmediate(() =>
-      dispatcher.request!({ ...request, maxRedirections: 0, allowH2: false }, (error, answer) => {
+    despiteFakeTimers((reset) =>
+      dispatcher.request!({ ...request, maxRedirections: 0, allowH2: false, reset }, (error, answer) => {
         signal?.removeEventListener('abort', abort);
         if (error === null) resolve(new MessageAnswer(answer.statusCode, answer.headers, answer.body));
         else reject(error);
@@ -58,17 +56,27 @@ export function globalFetch(url: string, init: RequestInit): Promise<HttpAnswer>
 }
 
 /**
- * undici waits for the global `setImmediate` before it sends on an idle connection, so a request
- * would hang if a test has faked that function. undici schedules the wait before `send` returns.
+ * undici waits for the global `setImmediate` before it sends on an idle connection, and before it
+ * frees a connection. If a test has faked that function, a request would hang, or leave a socket
+ * that keeps the process alive. So such a request closes its connection (`reset`), and undici gets
+ * a working function for the first wait, which it schedules before `send` returns.
  */
-function withRealImmediate(send: () => void): void {
-  const current: unknown = Reflect.get(globalThis, 'setImmediate');
-  if (current === loadedImmediate) return send();
+function despiteFakeTimers(send: (reset?: true) => void): void {
+  const schedule = Reflect.get(globalThis, 'setImmediate');
+  if (lastImmediate?.schedule !== schedule) {
+    // Unlike a fake, the wrapper of a tracer schedules a real task, and must stay in place.
+    const count = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Immediate').length;
+    const before = count();
+    const task = schedule(() => undefined);
+    lastImmediate = { schedule, isFake: count() === before };
+    if (lastImmediate.isFake) clearImmediate(task);
+  }
+  if (!lastImmediate.isFake) return send();
   Reflect.set(globalThis, 'setImmediate', realImmediate);
   try {
-    send();
+    send(true);
   } finally {
-    Reflect.set(globalThis, 'setImmediate', current);
+    Reflect.set(globalThis, 'setImmediate', schedule);
   }
 }
 
