@@ -17,7 +17,7 @@ import { initCells } from '../../src/client/cells/init-cells.ts';
 import { openEndpoints } from '../../src/client/connect.ts';
 import { connect, connectCells } from '../../src/client/index.ts';
 import type { ClientTransport } from '../../src/client/transport/api.ts';
-import type { GivenTransport } from '../../src/client/transport/endpoints.ts';
+import { Endpoints, type GivenTransport } from '../../src/client/transport/endpoints.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../support/in-process-cli.ts';
 import { needs, program } from '../support/needs.ts';
@@ -133,6 +133,20 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
     });
     await lookUp();
     expect([open.size, open.has(lost!), open.has(kept!)]).toEqual([2, false, true]);
+  });
+
+  test('the streams of an address that the name has lost move to another endpoint', async () => {
+    addresses = ['127.0.0.2', '127.0.0.1'];
+    const endpoints = new Endpoints(openEndpoints([`http://nodes.test:${ports['http']}`], OPTIONS).transports, 0);
+    onTestFinished(() => endpoints.close());
+    endpoints.lookUp(0);
+    await endpoints.lookup;
+    const moved: number[] = [];
+    for (const [index, { streams }] of endpoints.all.entries()) streams.add(() => void moved.push(index));
+    addresses = ['127.0.0.2', '127.0.0.3'];
+    endpoints.lookUp(1000);
+    await endpoints.lookup;
+    expect(moved).toEqual([1]);
   });
 
   test('the client of a cell finds the addresses of its name too', async () => {

@@ -175,6 +175,8 @@ export class Endpoints {
       this.#given.delete(endpoint);
       this.#all = this.#all.filter((each) => each !== endpoint);
       this.#current = Math.max(0, this.#all.indexOf(current));
+      // No call or probe would notice any more that its node is frozen.
+      for (const move of endpoint.streams) move();
       return endpoint.transport.close();
     };
   }
