@@ -9,17 +9,23 @@ export const MAX_REQUEST_ITEMS = 131_072;
 /** Nesting of lists and objects. Code that walks a deeper value could exceed the stack. */
 const MAX_DEPTH = 256;
 
-const [QUOTE, COMMA, BACKSLASH] = [0x22, 0x2c, 0x5c];
+const [QUOTE, COMMA, BACKSLASH, LETTER_U] = [0x22, 0x2c, 0x5c, 0x75];
 const [OPENING_BRACKET, CLOSING_BRACKET, OPENING_BRACE, CLOSING_BRACE] = [0x5b, 0x5d, 0x7b, 0x7d];
 
-/** Throws ERR_TOO_LARGE for JSON with too many items or levels. It does not validate the JSON. */
-export function checkJsonItems(json: Uint8Array): void {
+/**
+ * Throws ERR_TOO_LARGE for JSON with too many items or levels, or with a string of more than
+ * `maxTextBytes`, in which an escape counts as one byte. It does not validate the JSON.
+ */
+export function checkJsonItems(json: Uint8Array, maxTextBytes = Infinity): void {
   if (json.length <= MAX_DEPTH) return;
   let [items, depth] = [0, 0];
   for (let at = 0; at < json.length; at++) {
     const byte = json[at];
     if (byte === QUOTE) {
-      for (at++; at < json.length && json[at] !== QUOTE; at++) if (json[at] === BACKSLASH) at++;
+      let bytes = 0;
+      for (at++; at < json.length && json[at] !== QUOTE; at++, bytes++)
+        if (json[at] === BACKSLASH && json[++at] === LETTER_U) bytes -= 4;
+      if (bytes > maxTextBytes) throw tooLarge(`has a key, value or name above ${maxTextBytes} bytes`, maxTextBytes);
     } else if (byte === CLOSING_BRACKET || byte === CLOSING_BRACE) {
       depth--;
     } else if (byte === COMMA || byte === OPENING_BRACKET || byte === OPENING_BRACE) {

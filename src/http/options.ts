@@ -64,3 +64,11 @@ export const MAX_JSON_BYTES = 64 * 1024;
 export function maxTxnBytes({ maxKeyBytes, maxValueBytes }: Limits): number {
   return 8 * (maxKeyBytes + maxValueBytes);
 }
+
+/**
+ * Returns the limit for one string of a JSON body, which the largest value fits as base64. A string
+ * as long as a whole transaction could take twice its size in the heap, and end a full member.
+ */
+export function maxTextBytes({ maxKeyBytes, maxValueBytes }: Limits): number {
+  return Math.max(2 ** 20, Math.ceil((maxKeyBytes + maxValueBytes) / 3) * 4);
+}

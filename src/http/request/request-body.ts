@@ -7,7 +7,7 @@ import { checkJsonItems } from '../../api/request-items.ts';
 import { budgetOf } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { BodyReader } from '../connection.ts';
-import { MAX_JSON_BYTES } from '../options.ts';
+import { MAX_JSON_BYTES, maxTextBytes } from '../options.ts';
 import type { BodyParser } from './body.ts';
 import type { BatchPart, Exchange, Reply } from './reply.ts';
 
@@ -127,14 +127,14 @@ export class RequestBody<Context extends BodyOwner> implements BodyReader {
    */
   readJson<T>(parse: BodyParser<T>, next: (context: Context, body: T) => void): void {
     this.#wantJson();
-    this.read((context, bytes) => next(context, parse(jsonOf(bytes))));
+    this.read((context, bytes) => next(context, parse(jsonOf(bytes, context))));
   }
 
   /** Reads an optional JSON body. A body that exists must be valid. */
   readOptionalJson<T>(parse: BodyParser<T>, next: (context: Context, body: T) => void): void {
     this.read((context, bytes) => {
       if (bytes.length > 0) this.#wantJson();
-      next(context, parse(bytes.length > 0 ? jsonOf(bytes) : {}));
+      next(context, parse(bytes.length > 0 ? jsonOf(bytes, context) : {}));
     });
   }
 
@@ -174,8 +174,8 @@ function awaitsContinue({ headers, httpVersion }: IncomingMessage): boolean {
   return httpVersion !== '1.0' && /(?:^|\W)100-continue(?:$|\W)/iu.test(headers.expect ?? '');
 }
 
-function jsonOf(bytes: Uint8Array): unknown {
-  checkJsonItems(bytes);
+function jsonOf(bytes: Uint8Array, { server }: Exchange): unknown {
+  checkJsonItems(bytes, maxTextBytes(server.node.limits));
   try {
     return JSON.parse(utf8.decode(bytes));
   } catch (error) {
