@@ -3,7 +3,7 @@ import { KvorumError } from '../../../errors.ts';
 import { lossError, type LostPart } from '../../../base/stored-json.ts';
 import type { StepWrite } from '../../calls/step-scope.ts';
 import { dataText } from '../../placeholders.ts';
-import type { ChildrenDescription, RunRepair, StepDescription, UnreadMessages } from './run-description.ts';
+import type { ChildrenDescription, RunRepair, RunTags, StepDescription, UnreadMessages } from './run-description.ts';
 import type { StoredError } from './stored-error.ts';
 import type { StepChanges } from '../api/step-changes.ts';
 import type { StopFields } from '../stop/stored-stop.ts';
@@ -153,6 +153,9 @@ export interface FinishedRun extends StoredValue {
   readonly isContinued?: true;
   /** `input` is the beginning of its JSON text. See `WholeInput`. */
   readonly isInputShortened?: true;
+  /** See `RunLabels`. */
+  readonly tags?: RunTags;
+  readonly progress?: unknown;
   readonly steps?: readonly RecordedStep[];
   /** Number of steps for which the record has no room. */
   readonly omitted?: number;

@@ -21,6 +21,9 @@ export type RunState = 'running' | 'waiting' | 'held' | 'stuck' | 'undoing' | 'f
  */
 export type RunError = StoredError;
 
+/** Tags of a run by their names: see the option `tags` of a flow. */
+export type RunTags = Readonly<Record<string, string>>;
+
 /**
  * State, input, steps and outcome of a run, from `service.run`.
  *
