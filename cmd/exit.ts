@@ -33,6 +33,9 @@ export class UsageError extends KvorumError {
   }
 }
 
+/** The user has declined at a prompt. That is no error, so its report has no code. */
+export class DeclinedError extends Error {}
+
 export function exitCodeOf(error: unknown): ExitCode {
   if (!KvorumError.is(error)) return EXIT.failure;
   switch (error.code) {
@@ -121,6 +124,7 @@ export interface ReportOptions {
 
 /** Writes one line to standard error: `kvorum: ERR_X: message`, or an object with `json`. */
 export function reportError(error: unknown, options: ReportOptions = {}): void {
+  if (error instanceof DeclinedError) return console.error(`kvorum: ${error.message}`);
   const code = KvorumError.is(error) ? error.code : 'ERR_INTERNAL';
   const message = messageOf(error);
   const advice = options.advice === true ? adviceFor(error) : null;

@@ -217,12 +217,9 @@ const forget: CommandDeclaration<typeof FORGET_OPTIONS> = {
   run: async ({ args, values }) => {
     const list = cellsOf(args, { cells: undefined });
     if (!values.yes) {
-      const { ask } = await import('../parsing/question.ts');
+      const { confirm } = await import('../parsing/question.ts');
       const named = list.map(([endpoint]) => endpoint).join(', ');
-      if ((await ask(`Programs that use the cells at ${named} will fail. Type "forget" to go on: `)) !== 'forget') {
-        console.error('kvorum: nothing was changed');
-        return EXIT.failure;
-      }
+      await confirm(`Programs that use the cells at ${named} will fail. Type "forget" to go on: `, 'forget');
     }
     await (await import('../cells/cells-changes.ts')).forget(list, values);
     return EXIT.ok;

@@ -11,7 +11,7 @@ import { checkFlowName, KIT_OPTIONS, nameOption, withKit } from '../kit/kit-clie
 import { option, type Option, type Options, type Values } from '../parsing/options.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { duration, flag, json, oneOf, text, type Parse } from '../parsing/parse.ts';
-import { ask } from '../parsing/question.ts';
+import { confirm } from '../parsing/question.ts';
 
 const ARGS: readonly (readonly [string, string])[] = [
   ['<SERVICE>', 'name of the service'],
@@ -262,8 +262,7 @@ async function repairSeveral(cells: KitCells, service: string, values: RepairVal
       ),
     );
     console.error(table(['FLOW', 'ID', 'STATE', ...(isRestart ? ['WOULD REPEAT'] : []), 'REASON'], rows).trimEnd());
-    const answer = await ask(`${what.action} ${runs.length === 1 ? 'this run' : `these ${runs.length} runs`}? [y/N] `);
-    if (!/^y(?:es)?$/iu.test(answer)) throw new UsageError('nothing was changed');
+    await confirm(`${what.action} ${runs.length === 1 ? 'this run' : `these ${runs.length} runs`}? [y/N] `, 'yes', 'y');
   }
   let waitMs = values.timeout;
   let code: ExitCode = EXIT.ok;

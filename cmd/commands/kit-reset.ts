@@ -1,11 +1,11 @@
 /** `kvorum kit reset` */
 import type { CommandDeclaration } from '../command.ts';
-import { EXIT, UsageError } from '../exit.ts';
+import { EXIT } from '../exit.ts';
 import { KIT_OPTIONS, withKit } from '../kit/kit-client.ts';
 import { option, type Options } from '../parsing/options.ts';
 import { printAnswer } from '../output/output.ts';
 import { flag, oneOf } from '../parsing/parse.ts';
-import { ask } from '../parsing/question.ts';
+import { confirm } from '../parsing/question.ts';
 
 const OPTIONS = {
   only: option({
@@ -52,8 +52,7 @@ export const reset: CommandDeclaration<typeof OPTIONS> = {
       const count = cells.all.length;
       if (!values.yes) {
         if (values.output === 'text' || process.stdin.isTTY) console.error(showPlan(plan, count));
-        const answer = await ask('Delete? Type yes: ');
-        if (answer.toLowerCase() !== 'yes') throw new UsageError('the answer is not "yes": nothing was deleted');
+        await confirm('Delete? Type yes: ', 'yes');
       }
       const deleted = await perform();
       const answer = { deleted, service: plan.service, topic: plan.topic, sql: databaseStatements(plan, count) };

@@ -5,6 +5,7 @@ import type { Losses } from '../../src/node/backup/salvage.ts';
 import type { Survivor } from '../../src/node/backup/survivor.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
+import { confirm } from '../parsing/question.ts';
 import { option, type Options, type Values } from '../parsing/options.ts';
 import { lossesText } from '../output/losses.ts';
 import { printable, printAnswer } from '../output/output.ts';
@@ -158,7 +159,7 @@ async function recoverFrom(dataDir: string, values: Values<typeof OPTIONS>): Pro
     const key = await realPlatform.createKey();
     await checkLost(survivor, { lost, isDamaged: damage !== null, peersAt: (addresses) => peersAt(addresses, key) });
     console.error(damageText(survivor, found) + warnings(survivor, found));
-    await confirm(survivor, values.yes);
+    await confirmClusterId(survivor, values.yes);
     replacement = await DirectoryReplacement.ofData(dataDir);
     const choices = { above, endTokens: values.endTokens };
     const cluster = await recoverCluster(replacement, store, survivor, choices, realPlatform, salvaged?.origin ?? null);
@@ -215,16 +216,13 @@ function warnings({ name, clusterId, otherVoters, mark }: Survivor, { losses }: 
   return lines.join('\n');
 }
 
-async function confirm({ clusterId }: Survivor, given: string | undefined): Promise<void> {
-  let answer = given;
-  if (answer === undefined) {
+async function confirmClusterId({ clusterId }: Survivor, given: string | undefined): Promise<void> {
+  if (given === undefined) {
     if (!process.stdin.isTTY) throw new UsageError(`confirm with --yes ${clusterId}`);
-    const { createInterface } = await import('node:readline/promises');
-    using terminal = createInterface({ input: process.stdin, output: process.stderr });
-    answer = await terminal.question(`Type the cluster id ${clusterId} to continue: `);
+    await confirm(`Type the cluster id ${clusterId} to continue: `, clusterId);
+  } else if (given.trim() !== clusterId) {
+    throw new UsageError(`"${given}" is not the id of this cluster: nothing was changed`);
   }
-  if (answer.trim() !== clusterId)
-    throw new UsageError(`"${answer}" is not the id of this cluster: nothing was changed`);
 }
 
 function recovered({ name }: Survivor, cluster: NewCluster & { readonly kept: string | null }): string {

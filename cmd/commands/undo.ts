@@ -86,7 +86,7 @@ async function undoTo(
   const { withClient } = await import('../requests/cluster-client.ts');
   const { printAnswer } = await import('../output/output.ts');
   const { progressLines, showCounts, showPlan } = await import('../output/undo-output.ts');
-  const { ask } = await import('../parsing/question.ts');
+  const { confirm } = await import('../parsing/question.ts');
   const { changesIn } = await import('../undo/undo-plan.ts');
   const { runUndo } = await import('../undo/undo-run.ts');
   limitYoungGeneration();
@@ -110,9 +110,7 @@ async function undoTo(
         }
         const asks = changes > 0 && !values.yes;
         if (isText || (asks && process.stdin.isTTY)) console.error(showPlan(plan, origin));
-        if (asks && (await ask('Change these keys? Type yes: ')).toLowerCase() !== 'yes') {
-          throw new UsageError('the answer is not "yes": nothing was changed');
-        }
+        if (asks) await confirm('Change these keys? Type yes: ', 'yes');
       },
     });
   });
