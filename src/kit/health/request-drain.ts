@@ -29,7 +29,7 @@ export interface CloseOptions {
   readonly server?: RequestServer | undefined;
   /**
    * Time in which load balancers notice that the instance is not ready, and send no more requests.
-   * Default '5s' with a `server`, otherwise 0.
+   * Default '5s' with a `server`, otherwise 0. Under `node --watch`, there is no delay.
    */
   readonly delay?: Duration | undefined;
 }
@@ -53,7 +53,7 @@ export async function drainRequests(
   const server = app instanceof Server ? app : app?.server;
   // Otherwise a client could send a request on a connection that is being closed.
   server?.prependListener('request', endConnection);
-  await sleep(environment, delayMs);
+  await sleep(environment, isWatched() ? 0 : delayMs);
   if (app === undefined || server === undefined) return;
   let isOpen = true;
   const closed = (app instanceof Server ? closeServer(app) : Promise.resolve(app.close())).finally(() => {
@@ -72,6 +72,14 @@ export async function drainRequests(
     throw new KvorumError('ERR_TIMEOUT', `requests that took longer than ${REQUESTS_TIMEOUT_MS} ms were cut off`);
   }
   await closed;
+}
+
+/**
+ * Whether `node --watch` runs this process. Node.js has no API for that, and takes the flag out of
+ * `execArgv`. If it stops setting this variable, restarts are only slower.
+ */
+function isWatched(): boolean {
+  return process.env['WATCH_REPORT_DEPENDENCIES'] === '1';
 }
 
 /** Ends the connection with the answer to this request. */
