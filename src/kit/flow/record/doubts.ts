@@ -8,7 +8,9 @@ import type { RunName } from '../stored/records.ts';
 const CAUSES = {
   unknown_outcome: 'may have taken effect. The run is stuck until the outcome is known',
   repeated_id: 'has finished before, and is started again. The start has no effect',
-  late_copy: 'has a commit that the database has not stored in time. The run waits for the database',
+  late_copy:
+    'has waited a second for the database to store its copy. Nothing is lost: the run pauses, and continues ' +
+    'automatically when the database responds. If this recurs, check the load of the database, its locks and your pool',
 };
 
 export const DOUBT_CAUSES = Object.keys(CAUSES);
