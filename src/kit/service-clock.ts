@@ -35,6 +35,7 @@ export class ServiceClock {
       ...(own.leaseNow !== undefined && { leaseNow: own.leaseNow.bind(own) }),
       takeFlow: own.takeFlow,
       maxIdleBytes: own.maxIdleBytes,
+      expectWork: own.expectWork,
       onDoubt: own.onDoubt,
       get fetch() {
         return own.fetch;

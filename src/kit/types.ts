@@ -17,6 +17,8 @@ export interface KitEnvironment extends ClientEnvironment {
   readonly takeFlow?: ((service: string, flow: object) => void) | undefined;
   /** @internal Memory for the runs that only wait. Tests evict runs with a small value. */
   readonly maxIdleBytes?: number | undefined;
+  /** @internal Announces a timer for which the user's code waits, so `cluster.skip` stops there. */
+  readonly expectWork?: ((delayMs: number) => void) | undefined;
   /** @internal Gets each doubt of a run, in place of the warnings. */
   readonly onDoubt?: ((cause: string, id: string) => void) | undefined;
 }

@@ -4,12 +4,13 @@
  * can be repeated.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { inspect } from 'node:util';
 
 import { durationMs, type Duration } from '../base/duration-option.ts';
 import { Cells } from '../client/cells/cells.ts';
 import { initCells } from '../client/cells/init-cells.ts';
 import type { Client } from '../client/client.ts';
-import { messageOf } from '../errors.ts';
+import { invalid, messageOf } from '../errors.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
 import type { GossipTiming, Limits, NodeOptions, PartialOptions, StoreOptions, Timing } from '../api/kvorum-node.ts';
 import { MemoryNetwork, type MemoryNetworkOptions } from '../transport/memory-transport.ts';
@@ -20,7 +21,8 @@ import { SimProcess, type SimProcessMain, type SimProcessOptions } from './proce
 import { Random } from './random.ts';
 import { SimCell, startNodes, type SimClientOptions } from './sim-cell.ts';
 import { SimNode } from './sim-node.ts';
-import { VirtualTime } from './virtual-time.ts';
+import { AFTER_JUMP_MS, readCells, skipTime } from './time-skip.ts';
+import { TimeLimitError, VirtualTime } from './virtual-time.ts';
 
 /** Options of `simCluster`. */
 export interface SimClusterOptions {
@@ -75,10 +77,11 @@ const SECRET = 'a secret that all simulated nodes share';
  * `run` must settle.
  */
 const LIMIT_MS = 60_000;
-/** Part of a skipped time that is simulated before the jump, so that work in progress can end. */
-const BEFORE_SKIP_MS = 4500;
-/** Part after the jump, in which the members tell each other their new time. */
-const AFTER_SKIP_MS = 500;
+/** Time that `jumpClocks` simulates before the jump, so that work in progress can end. */
+const BEFORE_JUMP_MS = 4500;
+const DAY_MS = 86_400_000;
+/** Open runs that the error of a wait describes. */
+const SHOWN_RUNS = 10;
 
 /** Nodes on virtual time, disks and network. `simCluster` creates and starts such a cluster. */
 export class SimCluster {
@@ -272,36 +275,68 @@ export class SimCluster {
     return (this.#processes ??= new ProcessGroup({ time, nodes, random }, (promise) => this.run(promise)));
   }
 
-  /** Advances time by a duration, such as `250` milliseconds or `'10s'`. */
+  /**
+   * Simulates every event of a duration, such as `250` milliseconds or `'10s'`. In a test with
+   * services, it refuses a day or more, which would take minutes: use `skip`.
+   */
   async advance(duration: Duration): Promise<void> {
-    await this.time.pass(typeof duration === 'number' ? duration : durationMs('duration', duration));
+    const ms = typeof duration === 'number' ? duration : durationMs('duration', duration);
+    if (ms >= DAY_MS && this.#hasServices) {
+      throw invalid(`advance would simulate every heartbeat of ${ms} ms: use cluster.skip(${inspect(duration)})`);
+    }
+    await this.time.pass(ms);
   }
 
   /**
-   * Lets a long time pass without simulating it: the clocks of all nodes and processes are set
-   * forward, and no lease ends. Timers of services that are due then end at once. Of several missed
-   * times of a schedule, only the latest counts.
+   * Passes a long time quickly. Each sleep, timeout, retry and scheduled time of the services in
+   * `startProcess` occurs at its own time, also if it is set on the way. The clocks jump over the
+   * idle time between them, in which no lease ends and `now` stands still.
    *
    * @example
-   * await cluster.skip('2d');
+   * await cluster.skip('10d');
    */
   async skip(duration: Duration): Promise<void> {
-    const ms = durationMs('duration', duration) - BEFORE_SKIP_MS - AFTER_SKIP_MS;
-    if (ms <= 0) {
-      await this.advance(duration);
-      return;
-    }
-    await this.advance(BEFORE_SKIP_MS);
-    // All clocks jump together: a service that starts between two jumps would skip the time twice.
-    for (const node of this.nodes) node.jumpClock(ms);
-    // Timers end after this call, when the caller can await the promises that they reject.
-    this.#group.skip(ms, AFTER_SKIP_MS + 1);
-    await this.advance(AFTER_SKIP_MS);
+    if (!this.#hasServices) return await this.jumpClocks(duration);
+    for (const process of this.#group.processes) process.keepRejections();
+    await skipTime(this, this.#group, durationMs('duration', duration));
   }
 
-  /** Advances time until the promise settles, at most by `limitMs`, and returns its result. */
+  /**
+   * Sets the clocks of all nodes and processes forward in one jump, as if the services had been
+   * down, but ends no lease. Timers that are due then end late, and all at once. Of several missed
+   * times of a schedule, only the latest counts.
+   */
+  async jumpClocks(duration: Duration): Promise<void> {
+    const ms = durationMs('duration', duration) - BEFORE_JUMP_MS - AFTER_JUMP_MS;
+    if (ms <= 0) return await this.advance(duration);
+    await this.advance(BEFORE_JUMP_MS);
+    // Timers end after this call, when the caller can await the promises that they reject.
+    this.#group.jump(ms, AFTER_JUMP_MS + 1);
+    await this.advance(AFTER_JUMP_MS);
+  }
+
+  /**
+   * Advances time until the promise settles, at most by `limitMs`, and returns its result. At the
+   * limit, the error lists the open runs and what they wait for.
+   */
   run<T>(promise: Promise<T>, limitMs = LIMIT_MS): Promise<T> {
-    return this.time.settle(promise, limitMs);
+    return this.time.settle(promise, limitMs).catch(async (error: unknown) => {
+      throw await this.#withOpenRuns(error);
+    });
+  }
+
+  get #hasServices(): boolean {
+    return (this.#processes?.processes.length ?? 0) > 0;
+  }
+
+  async #withOpenRuns(error: unknown): Promise<unknown> {
+    if (!(error instanceof TimeLimitError) || !this.#hasServices) return error;
+    const runs = await readCells(this, (cell) => cell.open(this.#group.wallNow, SHOWN_RUNS));
+    if (runs === null || runs.length === 0) return error;
+    const lines = runs.filter((line) => line !== null).slice(0, SHOWN_RUNS);
+    if (runs.length > lines.length) lines.push(`and ${runs.length - lines.length} more`);
+    const advice = "To pass more time, call `await cluster.skip('10d')` before this wait.";
+    return new Error(`${error.message}. Open runs:\n  ${lines.join('\n  ')}\n${advice}`);
   }
 
   /**
@@ -318,7 +353,7 @@ export class SimCluster {
     try {
       await this.time.run(condition, limitMs);
     } catch (cause) {
-      throw new Error(`${what}: ${messageOf(cause)}`, { cause });
+      throw new Error(`${what}: ${messageOf(await this.#withOpenRuns(cause))}`, { cause });
     }
   }
 

@@ -145,8 +145,11 @@ function trackSettled(promise: Promise<unknown>): () => boolean {
   return () => isSettled;
 }
 
+/** A wait has reached its limit of virtual time. */
+export class TimeLimitError extends Error {}
+
 function limitError(limitMs: number): Error {
-  return new Error(`not reached within ${limitMs} virtual milliseconds`);
+  return new TimeLimitError(`not reached within ${limitMs} virtual milliseconds`);
 }
 
 const RESOLVED = Promise.resolve();
@@ -171,7 +174,7 @@ interface Held {
   readonly apart: boolean;
 }
 
-const EPOCH_MS = 1_700_000_000_000;
+export const EPOCH_MS = 1_700_000_000_000;
 
 /** VirtualProcess has the time, timers and event loop of one process. */
 export class VirtualProcess implements Environment {

@@ -9,6 +9,11 @@ import { checkPart, endOf, ServiceKeys, SHARDS, STANDBY_SPACE, TopicKeys } from 
 import { readDeclaration } from '../setting/declarations.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 
+/** Part of a `Client` that `foldersOf` needs. The simulator has its own. */
+interface KeyReader {
+  keys(span: { start: string; end: string; limit: number }): Promise<{ entries: readonly { key: string }[] }>;
+}
+
 /** Limit on the names in a message. `details.known` has the same names. */
 const MAX_LISTED = 20;
 
@@ -119,7 +124,7 @@ export async function unlessForbidden<T>(call: Promise<T>): Promise<T | null> {
 }
 
 /** Returns the decoded names that stand between a prefix and the next slash, with a read each. */
-export async function foldersOf(client: Client, prefix: string): Promise<string[]> {
+export async function foldersOf(client: KeyReader, prefix: string): Promise<string[]> {
   const names: string[] = [];
   const end = endOf(prefix);
   for (let start = prefix; ;) {

@@ -329,6 +329,7 @@ export class RateLimit {
   #pause(ms: number): Promise<void> {
     const { signal } = this.#closed;
     this.#isPausing = true;
+    this.#context.environment.expectWork?.(ms);
     return new Promise((resolve) => {
       const end = (): void => {
         this.#isPausing = false;

@@ -1,6 +1,8 @@
 /** ProcessGroup has what the simulated processes of a cluster share: HTTP, files, crash points. */
 import type { DatabaseSync } from 'node:sqlite';
+import TinyQueue from 'tinyqueue';
 
+import { EPOCH_MS } from '../virtual-time.ts';
 import { isWrite } from './transport-request.ts';
 import { HttpNetwork } from './http-network.ts';
 import { DatabaseFiles } from './process-database.ts';
@@ -9,6 +11,8 @@ import type { ProcessSurroundings } from './process-runtime.ts';
 
 /** Time after which a process that was crashed at a crash point starts again. */
 const RESTART_MS = 1000;
+/** Time in which the shards of a lost process get new owners: twice its lease. */
+const TAKEOVER_MS = 10_000;
 
 /** Process of the group. */
 interface GroupMember {
@@ -16,6 +20,7 @@ interface GroupMember {
   crash(): void;
   startAfter(delayMs: number): void;
   skip(ms: number, holdMs: number): void;
+  keepRejections(): void;
 }
 
 /** Crash of a process that `crashEverywhere` plans. */
@@ -36,6 +41,10 @@ export class ProcessGroup {
   plan: PlannedCrash | null = null;
   /** Time that was skipped so far. */
   skippedMs = 0;
+  /** Virtual time at which the takeover after the last fault of a process is over. */
+  recoveredAt = 0;
+  /** Times at which services expect work that has no timer in the cluster, such as a retry. */
+  readonly #work = new TinyQueue<number>();
   readonly #files = new DatabaseFiles();
   readonly #servers = new Map<Pglite, SimPostgres>();
   /** Number of effects: writes to the cluster, commits of databases, and messages. */
@@ -57,6 +66,30 @@ export class ProcessGroup {
     this.run = run;
     const { time, random } = surroundings;
     this.http = new HttpNetwork({ time, random: random.fork(), onSent: (text) => this.noteEffect(text) });
+  }
+
+  /** Milliseconds since 1970, by a correct clock. */
+  get wallNow(): number {
+    return EPOCH_MS + this.surroundings.time.now + this.skippedMs;
+  }
+
+  /** Changes with each write, commit and message. */
+  get state(): string {
+    return `${this.revision} ${this.#effects}`;
+  }
+
+  expectWork(delayMs: number): void {
+    if (delayMs < Infinity && this.nextWork() !== this.wallNow + delayMs) this.#work.push(this.wallNow + delayMs);
+  }
+
+  /** Returns the first future time of `expectWork`, or Infinity. */
+  nextWork(): number {
+    while ((this.#work.peek() ?? Infinity) <= this.wallNow) this.#work.pop();
+    return this.#work.peek() ?? Infinity;
+  }
+
+  noteFault(): void {
+    this.recoveredAt = this.surroundings.time.now + TAKEOVER_MS;
   }
 
   openDatabase(): DatabaseSync {
@@ -89,10 +122,9 @@ export class ProcessGroup {
   onEvent(process: GroupMember): void {
     const { plan } = this;
     if (plan === null || plan.crashed !== null) return;
-    const revision = this.#newestRevision();
+    const { revision, state } = this;
     if (revision !== this.#revision && !this.#isEffectNew) this.#lastEffect = null;
     this.#revision = revision;
-    const state = `${revision} ${this.#effects}`;
     if (this.#states.get(process) === state) return;
     this.#states.set(process, state);
     this.#isEffectNew = false;
@@ -102,8 +134,10 @@ export class ProcessGroup {
     process.startAfter(RESTART_MS);
   }
 
-  /** Sets the clocks of all processes forward, also of those that start later. */
-  skip(ms: number, holdMs: number): void {
+  /** Sets the clocks of all nodes and processes forward, also of those that start later. */
+  jump(ms: number, holdMs: number): void {
+    // All clocks jump together: a service that starts between two jumps would skip the time twice.
+    for (const node of this.surroundings.nodes) node.jumpClock(ms);
     this.skippedMs += ms;
     for (const process of this.processes) process.skip(ms, holdMs);
   }
@@ -114,7 +148,7 @@ export class ProcessGroup {
   }
 
   /** Newest revision of the store; the sum of all cells. */
-  #newestRevision(): number {
+  get revision(): number {
     const newest: number[] = [];
     for (const node of this.surroundings.nodes) {
       if (node.state === 'running') newest[node.cell] = Math.max(newest[node.cell] ?? 0, node.node.head().revision);

@@ -68,6 +68,7 @@ export interface SimCallOptions {
 
 interface OpenCall<App> {
   readonly isRepeated: boolean;
+  readonly promise: Promise<unknown>;
   make(app: App, runtime: ProcessRuntime): void;
   readonly reject: (error: Error) => void;
 }
@@ -165,6 +166,7 @@ export class SimProcess<App> {
 
   /** Stops the process between two events, as SIGSTOP does. */
   pause(): void {
+    this.#group.noteFault();
     this.#runtime?.pause();
   }
 
@@ -184,6 +186,7 @@ export class SimProcess<App> {
 
   /** Cuts the process off from the cluster. Its database and HTTP continue. */
   disconnect(): void {
+    this.#group.noteFault();
     this.#runtime?.disconnect();
   }
 
@@ -202,27 +205,25 @@ export class SimProcess<App> {
    * await cluster.run(paid);
    */
   call<T>(work: (app: App) => T | Promise<T>, { repeat = true }: SimCallOptions = {}): Promise<T> {
-    return new Promise<T>((resolve, reject) => {
-      if (this.failure !== null) {
-        reject(this.failure);
-        return;
-      }
-      const call: OpenCall<App> = {
-        isRepeated: repeat,
-        make: (app, runtime) =>
-          runtime.arrive(() => {
-            const answer = runtime.receive((async () => await work(app))());
-            const leave = (): void => {
-              this.#calls.delete(call);
-              this.#group.noteEffect('the answer to a call');
-            };
-            void answer.finally(leave).then(resolve, reject);
-          }),
-        reject,
-      };
-      this.#calls.add(call);
-      if (this.#app !== null && this.#runtime !== null) call.make(this.#app.value, this.#runtime);
-    });
+    if (this.failure !== null) return Promise.reject(this.failure);
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const call: OpenCall<App> = {
+      isRepeated: repeat,
+      promise,
+      make: (app, runtime) =>
+        runtime.arrive(() => {
+          const answer = runtime.receive((async () => await work(app))());
+          const leave = (): void => {
+            this.#calls.delete(call);
+            this.#group.noteEffect('the answer to a call');
+          };
+          void answer.finally(leave).then(resolve, reject);
+        }),
+      reject,
+    };
+    this.#calls.add(call);
+    if (this.#app !== null && this.#runtime !== null) call.make(this.#app.value, this.#runtime);
+    return promise;
   }
 
   /** Calls a function like `call`, and advances time until it settles, at most by a minute. */
@@ -235,6 +236,11 @@ export class SimProcess<App> {
   /** @internal Use `cluster.skip`. */
   skip(ms: number, holdMs: number): void {
     this.#runtime?.clock.skip(ms, holdMs);
+  }
+
+  /** @internal A call may fail during `cluster.skip`, before the test can await the call. */
+  keepRejections(): void {
+    for (const { promise } of this.#calls) promise.catch(() => undefined);
   }
 
   /** Runs the main function, and then the calls that wait for it. Never rejects. */
@@ -252,7 +258,8 @@ export class SimProcess<App> {
 
   async #runMain(runtime: ProcessRuntime): Promise<App> {
     const { http } = this.#group;
-    const environment = { ...runtime.clock.environment, fetch: http.fetchOf(runtime) };
+    const expectWork = (delayMs: number): void => this.#group.expectWork(delayMs);
+    const environment = { ...runtime.clock.environment, fetch: http.fetchOf(runtime), expectWork };
     const onCommit = (): void => this.#group.noteEffect('a commit of its database');
     const options: ServiceOptions = {
       cluster: runtime.cluster,
@@ -279,6 +286,7 @@ export class SimProcess<App> {
     this.#runtime = null;
     this.#app = null;
     this.state = state;
+    this.#group.noteFault();
     runtime?.end();
   }
 

@@ -119,7 +119,7 @@ test('a strict schedule starts a run again that another cell has lost, and not a
     );
   const first = await start();
   await cluster.advance('5s');
-  await cluster.skip('2h');
+  await cluster.jumpClocks('2h');
   await cluster.until(() => calls === 1, 'the run begins');
   await cluster.advance('1s');
   first.crash();

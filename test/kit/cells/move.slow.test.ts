@@ -240,7 +240,7 @@ test('rows that an instance of the old cluster commits after the move reach the 
   await shop.publish(old, KEYS, 1);
   for (const id of KEYS) await old.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, id, false)));
   await shop.cluster.advance('4s');
-  await shop.cluster.skip('1m');
+  await shop.cluster.jumpClocks('1m');
   await shop.cluster.until(() => shop.billed.length + shop.charged.length === 4, 'all rows have taken effect');
   expect(shop.billed.toSorted()).toEqual(KEYS.map((key) => `${key}:1`).toSorted());
   expect(shop.charged.toSorted()).toEqual(KEYS.toSorted());

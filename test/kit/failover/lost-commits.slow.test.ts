@@ -123,7 +123,7 @@ test('an idle publisher reports the period for which the cluster no longer lists
   await sell('kept');
   const failOver = copyToReplica(cluster, shopDatabase);
   await sell('old');
-  await cluster.skip('6m');
+  await cluster.jumpClocks('6m');
   await sell('new');
   await failOver();
   await cluster.advance('17s');

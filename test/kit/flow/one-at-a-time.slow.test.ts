@@ -157,7 +157,7 @@ test('a key without work has no run, and its ids are still ignored after their r
     await add(id);
     await cluster.advance('5s');
     expect(await app.run((shop) => shop.run(payout, '1'))).toEqual(first);
-    await cluster.skip('2d');
+    await cluster.jumpClocks('2d');
     await cluster.advance('5s');
   }
   expect(effects['a']).toEqual(whole('1', '2', '3'));

@@ -73,7 +73,7 @@ test(
     await cluster.run(repairAcceptedRun(() => client, run, { action: 'cancel' }, settings));
     for (const id of ['2', '3', '4', '5', '6', '7']) await end(id);
     expect(begun).toEqual(['1', '2', '3', '4', '5', '6', '7']);
-    await cluster.skip('1435m');
+    await cluster.jumpClocks('1435m');
     await cluster.advance('10m');
     expect(await openKeys()).toBe(0);
   },

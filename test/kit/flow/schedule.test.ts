@@ -63,13 +63,13 @@ test.each<[string, number, FlowOptions | null, string]>([
       return shop;
     });
     await cluster.advance('5s');
-    await cluster.skip(duration);
+    await cluster.jumpClocks(duration);
     await cluster.advance('5s');
     await app.run((shop) => shop.close());
   };
   await deploy(NIGHTLY, '20m');
   await deploy(between, time);
-  await cluster.skip('30d');
+  await cluster.jumpClocks('30d');
   await deploy(NIGHTLY, '1m');
   expect(runs).toBe(count);
 });

@@ -170,7 +170,7 @@ test('a key of a transaction that ran before the instance knew the time of the c
   await cluster.advance('65s');
   await app.run((place) => place());
   expect(idsIn('orders')).toEqual(['a']);
-  await cluster.skip('31d');
+  await cluster.jumpClocks('31d');
   await cluster.advance('1s');
   expect(db.prepare('select key from kit_done').all()).toEqual([]);
 });

@@ -35,7 +35,7 @@ async function deployAndMeasure(count: number): Promise<{ members: number; state
     await cluster.run(Promise.all(old.map((instance) => world.close(instance))));
     cluster.nodes.splice(0, Infinity, ...world.instances);
     world.lines.length = 0;
-    await cluster.skip('1h');
+    await cluster.jumpClocks('1h');
   }
   // Gossip remembers a node for ten minutes that have really passed.
   await cluster.advance('11m');

@@ -262,6 +262,7 @@ export class AttemptControl implements StepScope {
     this.attemptEnded();
     if (isSkipped) return Promise.resolve();
     this.#isPausing = true;
+    this.#environment.expectWork?.(delayMs);
     const ended = new Promise<void>((resolve) => {
       const wake = (): void => {
         cancel();

@@ -89,6 +89,7 @@ async function followSchedule(
     }
     const next = flow.schedule.next(now);
     const leftMs = (next ?? Infinity) - environment.wallNow();
+    environment.expectWork?.(leftMs);
     await pause(environment, Math.min(LOOK_MS, Math.max(1, leftMs)), stop);
   }
 }

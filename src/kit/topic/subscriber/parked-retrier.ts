@@ -235,6 +235,7 @@ export class ParkedRetrier {
     if (this.#isWoken || this.#isOver) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#wake = resolve;
+    this.#options.context.environment.expectWork?.(ms);
     const cancel = ms === Infinity ? () => undefined : this.#options.context.environment.after(ms, resolve);
     await promise;
     cancel();

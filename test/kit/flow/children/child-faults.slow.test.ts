@@ -174,7 +174,7 @@ test('a restored parent that has ended since the snapshot leaves no child open',
   await world.cancel();
   await world.outcome();
   await restore();
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   await world.cluster.advance('2s');
   expect([await world.openKeys(), world.counts.requests]).toEqual([0, 4]);
   // The links are also in kit_runs.
@@ -195,7 +195,7 @@ test('a restored parent gets the outcomes that its children have recorded since 
   await restore();
   await world.app.run((hr) => hr.send(PAYROLL, 'june', 'close', 1));
   // Nothing wakes the child whose cancel is lost, except the check of its parent.
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   expect(await world.outcome()).toEqual([['pay e0', expect.stringContaining('cancelled')], { data: 1 }]);
   expect(world.counts.requests).toBe(3);
 });
@@ -211,7 +211,7 @@ test.each(['parent', 'children'])('a parent gets all outcomes after a restore of
   if (which === 'parent') await world.go(...away);
   await (which === 'parent' ? late() : early());
   await world.go(...idsOf(6).filter((id) => which !== 'parent' || !away.includes(id)));
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   expect(await world.outcome()).toEqual(receipts(6));
   expect([away.length > 0, world.bookings.length]).toEqual([true, 6]);
 });

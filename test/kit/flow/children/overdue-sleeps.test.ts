@@ -28,14 +28,14 @@ test.each([
   await app.run((start) => start());
   await cluster.advance('2s');
   app.crash();
-  await cluster.skip(`${outage}m`);
+  await cluster.jumpClocks(`${outage}m`);
   await cluster.run(app.start());
   // The child gets as much time as the first sleep is late, and gets that time only once.
   const last = Math.max(2 * outage - Math.min(...minutes), ...minutes);
   for (let now = outage; now < last + 15; now += 5) {
     if (now < last) expect(ended).toEqual([]);
     await cluster.advance('3s');
-    await cluster.skip('297s');
+    await cluster.jumpClocks('297s');
   }
   expect(ended).toEqual(minutes.toSorted((a, b) => a - b));
 });

@@ -197,7 +197,7 @@ test('an overdue deadline waits until the copy of its child is put back', async 
   await world.call(({ orders }) => orders.send({ name: 'parcel' }, 'parcel', 'sent'));
   await world.cluster.advance('500ms');
   await world.restore(snapshot);
-  await world.cluster.skip('3h');
+  await world.cluster.jumpClocks('3h');
   world.intercept = (statement, values) =>
     String(statement).includes('as newest') && (values as unknown[])[1] === shardOf('parcel')
       ? Promise.reject(world.outage)

@@ -67,7 +67,7 @@ test.each(['goes back', 'is switched off', 'is removed'])(
     // Days without an instance end all leases, and with them the result.
     await world.restore(await world.snapshot());
     if (fault === 'goes back') goBack();
-    await world.cluster.skip('3d');
+    await world.cluster.jumpClocks('3d');
     await world.up(code);
     await world.cluster.advance('2s');
     expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
@@ -113,7 +113,7 @@ test('after keepRuns, the database has the end of a run without its data, for 30
   await send(world, 'packed');
   // As after a crash between the end and the deletion of the copy.
   putCopyBack();
-  await world.cluster.skip('10h');
+  await world.cluster.jumpClocks('10h');
   await world.cluster.advance('2s');
   expect([world.rows('kit_runs'), world.rows('kit_journals')]).toEqual([[], []]);
   const tombstones = (): string[] =>
@@ -124,7 +124,7 @@ test('after keepRuns, the database has the end of a run without its data, for 30
   expect([await world.order(), world.effects]).toMatchObject([{ state: 'finished' }, ['paid', 'shipped']]);
   const repeated = world.call(({ orders }) => orders.execute({ name: 'checkout' }, ID, null));
   await expect(repeated).rejects.toMatchObject({ code: 'ERR_NOT_FOUND', message: expect.stringContaining('keepRuns') });
-  await world.cluster.skip('30d');
+  await world.cluster.jumpClocks('30d');
   await world.cluster.advance('2s');
   expect(tombstones()).toEqual([]);
 });
@@ -146,13 +146,13 @@ test('the row of a child outlasts keepRuns while its parent is open', async () =
   await world.start();
   const snapshot = await world.snapshot();
   await sendTo('wage 0', 'ordered');
-  await world.cluster.skip('10h');
+  await world.cluster.jumpClocks('10h');
   await world.cluster.advance('2s');
   await world.restore(snapshot);
   await world.up(code, { keepRuns: '1m' });
   await sendTo('wage 1', 'approved');
   expect((await world.order()).result).toMatchObject([{ value: 'receipt wage 0' }, { value: 'receipt wage 1' }]);
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   await world.cluster.advance('2s');
   expect(world.rows('kit_runs')).toEqual([]);
 });
@@ -178,11 +178,11 @@ test('a step that waits for another run gets its result after days without an in
   await world.start();
   world.crash();
   await world.replaceKeys(await world.snapshot());
-  await world.cluster.skip('2d');
+  await world.cluster.jumpClocks('2d');
   const without: Code = (orders) => orders.flow('other', () => null);
   await world.up(without, { keepRuns: '1m' });
   await world.cluster.advance('15s');
-  await world.cluster.skip('2m');
+  await world.cluster.jumpClocks('2m');
   await world.cluster.advance('1s');
   await world.down();
   await world.up(code, { keepRuns: '1m' });
@@ -263,7 +263,7 @@ function restartDatabase(world: LedgerWorld): Promise<unknown> {
 test('a restart of the database brings back no data that keepRuns has deleted', async () => {
   const { world } = await started('1m');
   await send(world, 'ordered', 'picked', 'packed');
-  await world.cluster.skip('10m');
+  await world.cluster.jumpClocks('10m');
   await world.cluster.advance('2s');
   expect(world.rows('kit_runs')).toEqual([]);
   await restartDatabase(world);
@@ -297,7 +297,7 @@ test('a copy that an ended run has left without a row does not outlast keepRuns'
   putBack();
   // To the minute of the shard.
   const roundMs = SHARDS * CLEANING_MS;
-  await world.cluster.skip(2 * roundMs - (world.now % roundMs) + (shard + 0.5) * CLEANING_MS);
+  await world.cluster.jumpClocks(2 * roundMs - (world.now % roundMs) + (shard + 0.5) * CLEANING_MS);
   await world.cluster.advance('2s');
   expect([...new Set(world.rows('kit_journals').map(({ id }) => id))]).toEqual([open]);
 });
@@ -316,7 +316,7 @@ test('the stale copy of a run that an earlier release has ended does not come ba
   await world.up(code);
   await world.cluster.advance('3s');
   await world.restore(await world.snapshot());
-  await world.cluster.skip('3d');
+  await world.cluster.jumpClocks('3d');
   await world.up(code);
   await world.cluster.advance('2s');
   expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
@@ -419,7 +419,7 @@ test('a result keeps out the stale copy of an earlier release, also when its mar
   await withoutNumbers(world);
   await world.cluster.run(world.cluster.client().deleteRange({ prefix: new ServiceKeys('orders').marks }));
   await world.up(code);
-  await world.cluster.skip('3d');
+  await world.cluster.jumpClocks('3d');
   await world.cluster.advance('2s');
   expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
 });
@@ -471,7 +471,7 @@ test('a copy that may be stale or lost stays out and is reported, if the last en
   await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 9 * 86_400_000)));
   await world.restore(await world.snapshot());
   goBack();
-  await world.cluster.skip('3d');
+  await world.cluster.jumpClocks('3d');
   await world.up(code);
   await world.cluster.advance('2s');
   expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
@@ -576,7 +576,7 @@ test('a stale copy that an earlier release has left a month ago stays out, also 
   world.exec(`update kit_journals set copy = ltrim(copy, '_')`);
   await world.replaceKeys(await world.snapshot());
   await withoutNumbers(world);
-  await world.cluster.skip('31d');
+  await world.cluster.jumpClocks('31d');
   await world.up(code);
   await world.cluster.advance('2s');
   expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);

@@ -32,7 +32,7 @@ async function endLeases(): Promise<void> {
 
 /** Lets the timer of the message become due. `skip` alone would make it late. */
 async function reachExpiry(): Promise<void> {
-  await cluster.skip(24 * 3_600_000 - 60_000);
+  await cluster.jumpClocks(24 * 3_600_000 - 60_000);
   await cluster.advance('2m');
 }
 
@@ -74,7 +74,7 @@ test('an early message stays if the service was down at its expiry', async () =>
   const app = await sendEarly();
   await endLeases();
   app.crash();
-  await cluster.skip('3d');
+  await cluster.jumpClocks('3d');
   await cluster.run(app.start());
   await cluster.advance('20s');
   expect(await cluster.run(outcomeOf(app, '1'))).toEqual({ data: 'P-7' });

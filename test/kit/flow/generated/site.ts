@@ -52,7 +52,7 @@ export class Site {
 
   async skip(ms: number): Promise<void> {
     const before = this.cluster.now;
-    await this.cluster.skip(ms);
+    await this.cluster.jumpClocks(ms);
     this.#skippedMs += ms - (this.cluster.now - before);
   }
 

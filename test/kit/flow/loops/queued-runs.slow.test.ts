@@ -50,7 +50,7 @@ async function startShop(cluster: SimCluster, hasDatabase: boolean) {
     /** Lets two days pass. A skip ends no lease, so the results are deleted by hand. */
     skipDays: async () => {
       await cluster.advance('20s');
-      await cluster.skip('2d');
+      await cluster.jumpClocks('2d');
       for (const client of clients) await cluster.run(client.deleteRange({ prefix: KEYS.allResults }));
       await cluster.advance('10s');
     },

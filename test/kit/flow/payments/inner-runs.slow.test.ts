@@ -8,7 +8,7 @@ test('a cancel does not repeat the step when the bank may have forgotten its key
     run.step('pay', () => post('pay')().then(() => shop.execute(PART, 'parcel', null)));
   const deploy: Deploy = { child: (run) => run.waitFor('packed') };
   const world = await PaymentWorld.start(code, {}, deploy);
-  await world.cluster.skip('2d');
+  await world.cluster.jumpClocks('2d');
   world.keys.clear();
   await world.app.run(({ shop }) => shop.close());
   world.app.crash();

@@ -84,7 +84,7 @@ describe('the last release', { ...needs(history(LAST_RELEASE.commit)), timeout: 
     };
     const world = await PaymentWorld.start(code, { refund: ['hangs', 'ok'] }, { kit: await oldKit() });
     world.app.crash();
-    await world.cluster.skip('2d');
+    await world.cluster.jumpClocks('2d');
     await world.up(code);
     expect([(await world.after('15s')).stop, world.count('refund')]).toMatchObject([
       { of: 'undo', obstacle: 'oldKey' },

@@ -119,7 +119,7 @@ export class PaymentWorld {
   /** Kills the instance, and starts it again after `downtime`. */
   async crash(downtime?: `${number}${'m' | 'h' | 'd'}`): Promise<void> {
     this.app.crash();
-    if (downtime !== undefined) await this.cluster.skip(downtime);
+    if (downtime !== undefined) await this.cluster.jumpClocks(downtime);
     await this.cluster.run(this.app.start());
     await this.cluster.advance('15s');
   }

@@ -36,7 +36,7 @@ test('a step that uses up its attempts holds the run, and a retry continues ther
 
 test('a retry after two days gives a step that was refused its 23 hours again', async () => {
   const world = await PaymentWorld.start(flowOf(ship, charge), { charge: [402, 503, 503, 503, 'ok'] });
-  await world.cluster.skip('2d');
+  await world.cluster.jumpClocks('2d');
   await world.repair({ action: 'retry' });
   expect([(await world.after('40s')).state, world.bookings]).toEqual(['finished', ['ship', 'charge']]);
 });

@@ -69,14 +69,14 @@ test('a later replay refunds if the first promise never settles', async () => {
   let calls = 0;
   const world = await cancelBehind(() => ++calls === 1 && never());
   expect(await books(world)).toBe(HELD);
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   await world.cluster.advance('15s');
   expect(await books(world)).toBe(REFUNDED);
 });
 
 test.each([false, true])('an operator can end a run that never reaches its step (undo: %s)', async (hadUndo) => {
   const world = await cancelBehind(never, { hadUndo });
-  await world.cluster.skip('2h');
+  await world.cluster.jumpClocks('2h');
   await world.cluster.advance('15s');
   expect((await world.order()).reason).toContain('kvorum kit continue --removed charge');
   const run = { service: 'orders', flow: 'checkout', id: ID };

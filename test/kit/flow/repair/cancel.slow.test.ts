@@ -277,7 +277,7 @@ test.each(Object.keys(SHAPES))('a run with %s is cancelled', async (name) => {
   await world.startOrder();
   expect(await world.repair(CANCEL)).toEqual({ isApplied: true });
   await world.reaches('cancelled');
-  await world.cluster.skip('2h');
+  await world.cluster.jumpClocks('2h');
   expect(world.bookings).toEqual(['charge', 'undo charge']);
 });
 
@@ -438,7 +438,7 @@ test('a request that an older owner has ignored is reported, and spares the next
   ]);
   expect(await world.order()).toMatchObject({ state: 'waiting', repairs: [] });
   // The guards of the waits expire.
-  await cluster.skip('20s');
+  await cluster.jumpClocks('20s');
   await cluster.advance('22s');
   expect(await keysOf(cluster, 'w/')).toEqual([]);
 });

@@ -208,7 +208,7 @@ test('a program that lacks a topic of the other instances reports that', async (
     { db: books.database! },
   );
   await cluster.advance('10s');
-  await cluster.skip('10m');
+  await cluster.jumpClocks('10m');
   await cluster.until(() => sales.errors.length > 0, 'the report');
   expect(books.reports).toEqual([expect.stringContaining('other instances of books subscribe to stock')]);
 });

@@ -27,6 +27,7 @@ import { renewals } from './renewals.ts';
 import { replica } from './replica.ts';
 import { replication } from './replication.ts';
 import { shards } from './shards.ts';
+import { skips } from './skips.ts';
 import { starts } from './starts.ts';
 import { storage } from './storage.ts';
 import { transactions } from './transactions.ts';
@@ -66,4 +67,5 @@ export const DEFECTS: readonly Defect[] = [
   ...inputs,
   ...payments,
   ...cells,
+  ...skips,
 ];

@@ -55,6 +55,7 @@ export async function withTimeout(
 ): Promise<unknown> {
   const timedOut = new AbortController();
   const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+  environment.expectWork?.(ms);
   const cancel = environment.after(ms, () => {
     const message = `an attempt of the step ${decodeURIComponent(step.name)} has not ended within its timeout of ${ms} ms`;
     const error = new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' });

@@ -86,7 +86,7 @@ class RaceWorld {
       const restart = restarts.find((each) => each.minute === minute);
       if (restart !== undefined) await this.#restart(restart);
       await this.#awaitQuiet();
-      await cluster.skip(Math.max(0, Math.round(began + MINUTE_MS - cluster.now)));
+      await cluster.jumpClocks(Math.max(0, Math.round(began + MINUTE_MS - cluster.now)));
       if (minute <= restarts.at(-1)!.minute || minute % 5 !== 0) continue;
       const runs = await this.#app.run((orders) => Promise.all(open.map(({ id }) => orders.run({ name: id }, id))));
       for (const [at, { id }] of open.entries()) ends.set(id, runs[at] ?? null);

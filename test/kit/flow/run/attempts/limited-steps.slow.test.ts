@@ -39,7 +39,7 @@ async function waitingStep(before: (attempt: Attempt) => unknown = () => undefin
   await world.start();
   await world.cluster.advance('25s');
   const pass = async (days = 3): Promise<[string, number]> => {
-    for (let day = 0; day < days; day++) await world.cluster.skip('1d').then(() => world.cluster.advance('25s'));
+    for (let day = 0; day < days; day++) await world.cluster.jumpClocks('1d').then(() => world.cluster.advance('25s'));
     return [(await world.order()).state, payments];
   };
   return { world, code, pass };
@@ -118,7 +118,7 @@ test.each([
   await world.call(() => mails.acquire());
   await world.start();
   await world.cluster.advance('11s');
-  await (event === 'a cancel' ? world.cancel() : world.cluster.skip('3d'));
+  await (event === 'a cancel' ? world.cancel() : world.cluster.jumpClocks('3d'));
   await world.cluster.advance('2m');
   expect([(await world.order()).state, undone]).toEqual([state, refunds]);
 });
@@ -142,7 +142,7 @@ test('a step with a key that spends its permits one by one does not send its fir
     return orders.flow('checkout', (run) => run.step('send', send));
   });
   await world.start();
-  for (let day = 0; day < 3; day++) await world.cluster.advance('25s').then(() => world.cluster.skip('1d'));
+  for (let day = 0; day < 3; day++) await world.cluster.advance('25s').then(() => world.cluster.jumpClocks('1d'));
   expect([(await world.order()).state, mails]).toEqual(['stuck', [expect.stringMatching(/^ada /u)]]);
 });
 
@@ -164,7 +164,7 @@ test.each([
   await world.cluster.run(startRun(context, { flow: WITHDRAW.name, id: 'w1', input: 0 }));
   await world.cluster.run(client.deleteRange({ prefix: keys.marks }));
   await (isRestored ? world.restore(await world.snapshot()) : world.start());
-  for (let day = 0; day < 3; day++) await world.cluster.advance('25s').then(() => world.cluster.skip('1d'));
+  for (let day = 0; day < 3; day++) await world.cluster.advance('25s').then(() => world.cluster.jumpClocks('1d'));
   await world.cluster.advance('25s');
   expect((await world.run())?.state).toBe(state);
 });

@@ -146,7 +146,7 @@ test.each([
   await cluster.advance('39s');
   if (kind === 'handoff') await first.run(({ orders }) => orders.close());
   first.crash();
-  await cluster.skip('3d');
+  await cluster.jumpClocks('3d');
   times = [];
   expect(await cluster.run(outcomeOf(await startFlow(cluster, work), '1'), 90_000)).toMatchObject({ message: 'down' });
   expect(times.at(-1)! - times[0]!).toBeGreaterThan(least);

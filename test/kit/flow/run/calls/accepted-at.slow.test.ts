@@ -40,7 +40,7 @@ test.each<[string, (orders: Service) => Promise<unknown>, number, number, number
   aheadMs += jumpMs;
   await web.run(start);
   const placedAt = wallNow();
-  await cluster.skip('10m');
+  await cluster.jumpClocks('10m');
 
   const minutes = { accepted: [] as number[], expired: [] as number[] };
   const minuteOf = (time: number): number => Math.abs(Math.round((time - placedAt) / 60_000));
@@ -56,12 +56,12 @@ test.each<[string, (orders: Service) => Promise<unknown>, number, number, number
     },
     { db },
   );
-  await cluster.skip('1m');
+  await cluster.jumpClocks('1m');
   worker.crash();
   await cluster.run(worker.start());
   for (let i = 0; i < 16; i++) {
     await cluster.advance('2s');
-    await cluster.skip('58s');
+    await cluster.jumpClocks('58s');
   }
   expect(minutes).toEqual({ accepted: [minute, minute], expired: [minute + 15] });
 });

@@ -67,7 +67,7 @@ test('generated flows with parallel branches read the same times in each replay'
   await app.run((orders) => Promise.all(Array.from({ length: 30 }, (_, id) => orders.startRun(FLOW, String(id)))));
   await cluster.advance('5s');
   await app.run((orders) => orders.close());
-  await cluster.skip('1h');
+  await cluster.jumpClocks('1h');
   app.crash();
   await cluster.run(app.start());
   await app.run((orders) => Promise.all(Array.from({ length: 30 }, (_, id) => orders.send(FLOW, String(id), 'wake'))));
@@ -89,7 +89,7 @@ test('the time is that of the cluster, from the begin of the function, and a ste
     { clockOffsetMs: -72 * HOUR_MS },
   );
   await producer.run((orders) => orders.startRun(FLOW, '1'));
-  await cluster.skip('1h');
+  await cluster.jumpClocks('1h');
   const app = await startWorker(async (run) => {
     const begin = run.now();
     await run.sleep(begin + 5 * HOUR_MS - run.now());
@@ -97,7 +97,7 @@ test('the time is that of the cluster, from the begin of the function, and a ste
     return [begin, inStep, run.now()];
   }, 48 * HOUR_MS);
   await cluster.advance('5s');
-  await cluster.skip('5h');
+  await cluster.jumpClocks('5h');
   const [begin, inStep, end] = await app.run((orders) =>
     orders.execute<unknown, [number, number, number]>(FLOW, '1', null),
   );
@@ -122,7 +122,7 @@ test.each(['run', 'skip'] as const)('an open run gets its old times behind a cal
   for (const pause of ['1h', '9h', '9h'] as const) {
     await cluster.advance('12s');
     await app.run((orders) => orders.close());
-    await cluster.skip(pause);
+    await cluster.jumpClocks(pause);
     app = await startWorker(flowOf(pause !== '1h'));
     await app.run((orders) => orders.send(FLOW, '1', 'wake'));
   }
@@ -148,7 +148,7 @@ test('a run of the first release, whose journal has no times, gets one time for 
     await app.run((orders) => orders.send(FLOW, '1', 'wake'));
     await cluster.advance('3s');
     await app.run((orders) => orders.close());
-    await cluster.skip('1h');
+    await cluster.jumpClocks('1h');
   }
   expect(readings[0]).toBeGreaterThan(1e12);
   expect(readings).toEqual(Array.from({ length: 4 }, () => readings[0]));

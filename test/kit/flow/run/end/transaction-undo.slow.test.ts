@@ -104,7 +104,7 @@ describe('a transaction with an undo', () => {
     };
     const outcome = outcomeOf(await startFlow(cluster, work, { db }), '1');
     await cluster.advance('5s');
-    await cluster.skip('31d');
+    await cluster.jumpClocks('31d');
     await cluster.run(outcome);
     expect(booked()).toEqual(['reserve', 'release']);
   });

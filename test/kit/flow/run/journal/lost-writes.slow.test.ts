@@ -88,7 +88,7 @@ describe('an open run', () => {
     await send('payday');
     world.crash();
     await world.start();
-    await world.cluster.skip('10m');
+    await world.cluster.jumpClocks('10m');
     await world.cluster.advance('5s');
     expect(await books()).toEqual(['held', 100, 0]);
     await world.restore(marked);
@@ -583,7 +583,7 @@ describe('a run that has ended', () => {
     const code: Code = (run, steps) => run.waitFor('approved').then(() => steps.debit());
     const { world, send, started, books } = await open(code, { keepRuns: '1m' });
     await send('approved');
-    await world.cluster.skip('2h');
+    await world.cluster.jumpClocks('2h');
     await world.cluster.advance('10s');
     expect(world.db!.prepare('select id from kit_runs').all()).toEqual([]);
     await world.restore(started);

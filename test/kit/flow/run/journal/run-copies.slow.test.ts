@@ -124,7 +124,7 @@ test.each([
     await world.start();
     const snapshot = await world.snapshot();
     await world.cluster.advance('3s');
-    await world.cluster.skip('10h');
+    await world.cluster.jumpClocks('10h');
     await world.cluster.advance('2s');
     await world.restore(snapshot);
     await world.cluster.startProcess(async (given) => {

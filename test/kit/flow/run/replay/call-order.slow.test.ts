@@ -17,7 +17,7 @@ async function deploy(code: Code, options: FlowOptions = {}): Promise<LedgerWorl
     world.up((orders) => orders.flow('checkout', (run) => code(world, run, release), release > 1 ? options : {}));
   await up(1);
   await world.start();
-  await world.cluster.skip('1m');
+  await world.cluster.jumpClocks('1m');
   await world.down();
   await up(2);
   await world.wake();
@@ -158,7 +158,7 @@ describe('code that does not repeat the order', () => {
     ['awaits a promise after an added step', promiseAfterAddedStep, 'nothing shows that the run is past audit'],
   ])('holds the run if it %s', async (_, code, reason) => {
     const world = await deploy(code);
-    await world.cluster.skip('11m');
+    await world.cluster.jumpClocks('11m');
     expect([(await finish(world))[0], world.reports]).toEqual(['held', [expect.stringContaining(reason)]]);
   });
 

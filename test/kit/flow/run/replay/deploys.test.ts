@@ -22,7 +22,7 @@ test.each([undefined, 'payment'])(
     await world.up(code(null));
     await world.start();
     await world.down();
-    await world.cluster.skip('1h');
+    await world.cluster.jumpClocks('1h');
     await world.up(code({}));
     await world.cluster.advance('12s');
     expect([await stateOf(world), world.effects]).toEqual(['held', []]);
@@ -58,7 +58,7 @@ test.for<[string, (run: Run<number>, hours: number) => string | number | Date]>(
   expect([await deploy(code(1)), await deploy(code(2))]).toEqual(['waiting', 'held']);
   const [, was] = /\{ name: 'NAME', was: '(.+?)' \}/u.exec((await world.order()).reason!)!;
   expect([await deploy(code(1, { name: 'due', was })), world.effects]).toEqual(['waiting', []]);
-  await world.cluster.skip('1h');
+  await world.cluster.jumpClocks('1h');
   await world.cluster.advance('2s');
   expect([await stateOf(world), world.effects, [...world.doubts]]).toEqual(['finished', ['pay'], []]);
 });

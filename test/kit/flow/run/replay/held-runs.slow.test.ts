@@ -125,7 +125,7 @@ test('a held run comes first in the list, and its reason names both steps and th
     'the code asks for the step pay, and not for charge, which the run has begun. ' +
     "Declare was: 'charge' if the step was renamed; added: 'run' or 'skip' if pay is new; removed: ['charge'] if the code no longer has charge";
   expect(await openRuns(cluster)).toMatchObject([{ id: '2', state: 'held', reason }, { state: 'waiting' }]);
-  await cluster.skip('11m');
+  await cluster.jumpClocks('11m');
   await cluster.advance('11s');
   expect(app!.errors).toMatchObject([{ code: 'ERR_RUN_STUCK', message: `the run is held: ${reason}` }]);
   const metrics = await app!.run(({ orders }) => orders.registry.metrics());

@@ -95,10 +95,10 @@ test('a sleep with a name keeps its deadline behind an added sleep, and when it 
     await run.sleep('1m', { name: 'free period', was: 'sleep/trial' });
     await book(run, 'charge');
   });
-  await cluster.skip('2h');
+  await cluster.jumpClocks('2h');
   await cluster.advance('30s');
   expect(booked).toEqual([]);
-  await cluster.skip('1h');
+  await cluster.jumpClocks('1h');
   await cluster.advance('30s');
   expect([booked, await reasons()]).toEqual([['charge 1'], []]);
 });

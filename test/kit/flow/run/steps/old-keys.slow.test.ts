@@ -24,7 +24,7 @@ describe('a step whose owner has crashed', () => {
     await world.up(code);
     await world.start();
     world.crash();
-    await world.cluster.skip(outage);
+    await world.cluster.jumpClocks(outage);
     await world.up(code);
     await world.cluster.advance('15s');
     return [world, keys];
@@ -81,7 +81,7 @@ test('a flow gets the error of an optional step, whose first attempt may be late
   await world.up(code);
   await world.start();
   world.crash();
-  await world.cluster.skip('2d');
+  await world.cluster.jumpClocks('2d');
   await world.up(code);
   await world.cluster.advance('15s');
   expect([await stateOf(world), world.effects]).toEqual(['finished', ['noted']]);
@@ -118,7 +118,7 @@ describe('the age of a key', () => {
     await world.up(code);
     await world.start();
     world.crash();
-    await world.cluster.skip(duration);
+    await world.cluster.jumpClocks(duration);
     await world.up(code);
     await world.cluster.advance('20s');
     expect([calls, [...world.doubts]]).toEqual([expectedCalls, doubts]);
@@ -142,7 +142,7 @@ describe('the age of a key', () => {
     await world.up(code);
     await world.start();
     world.crash();
-    await world.cluster.skip('2d');
+    await world.cluster.jumpClocks('2d');
     await world.up(code);
     await world.cluster.advance('20s');
     expect([calls, (await world.order()).state]).toEqual([1, 'stuck']);
@@ -155,7 +155,7 @@ describe('the age of a key', () => {
     await world.up((orders) => orders.flow('checkout', (run) => run.step('charge', charge, limits)));
     await world.start();
     expect([...world.doubts]).toEqual([]);
-    await world.cluster.skip('1d');
+    await world.cluster.jumpClocks('1d');
     await world.cluster.advance('2s');
     expect([...world.doubts]).toEqual(['unknown_outcome']);
     expect((await world.order()).stop).toMatchObject({ kind: 'unknownOutcome', obstacle: 'oldKey' });
@@ -168,7 +168,7 @@ describe('the age of a key', () => {
     await world.up(code);
     await world.start();
     world.crash();
-    await world.cluster.skip('4d');
+    await world.cluster.jumpClocks('4d');
     await world.up(code);
     await world.cluster.advance('20s');
     expect([world.effects, [...world.doubts]]).toEqual([['charge'], []]);

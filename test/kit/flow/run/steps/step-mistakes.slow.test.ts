@@ -85,7 +85,7 @@ describe('a step that gives its key to a second transaction', () => {
           });
       await world.up(code(false));
       await world.start();
-      await world.cluster.skip('2h');
+      await world.cluster.jumpClocks('2h');
       await world.cluster.advance('15s');
       expect(await world.order()).toMatchObject({ state: 'held', stop: { kind: 'mistake', step: 'reserve' } });
       expect([attempts, await stockOf(world), world.effects]).toEqual([1, [-1, 0, 0], []]);

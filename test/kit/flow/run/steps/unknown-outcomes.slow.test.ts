@@ -57,7 +57,7 @@ describe('a step with an unknown outcome', () => {
 
   test.each([undefined, 1])('after 23 hours, only an operator repeats it (memory: %s)', async (maxIdleBytes) => {
     const { world, bank } = await charge({ attempts: 2 }, { maxIdleBytes });
-    await world.cluster.skip('23h');
+    await world.cluster.jumpClocks('23h');
     await world.cluster.advance('2s');
     const { calls } = bank;
     await world.call(({ orders, flow }) => orders.retry(flow, ID));
@@ -75,7 +75,7 @@ describe('a step with an unknown outcome', () => {
     await world.down();
     const { calls } = bank;
     bank.failure = null;
-    await world.cluster.skip('1d');
+    await world.cluster.jumpClocks('1d');
     await world.up(code);
     await world.cancel();
     await world.cluster.advance('12s');
@@ -105,7 +105,7 @@ describe('a step with an unknown outcome', () => {
       return /step (\w) has/u.exec((await world.order()).reason!)![1]!;
     };
     await world.start();
-    await world.cluster.skip('1d');
+    await world.cluster.jumpClocks('1d');
     const first = await named();
     isDown = false;
     await world.call(({ orders, flow }) => orders.retry(flow, ID));
@@ -162,7 +162,7 @@ describe('a step with an unknown outcome', () => {
 
   test('a longer retryFor prolongs the repetitions', async () => {
     const { world, bank } = await charge({ attempts: 2, retryFor: '3d' });
-    await world.cluster.skip('2d');
+    await world.cluster.jumpClocks('2d');
     bank.failure = null;
     await world.cluster.advance('2s');
     expect((await world.order()).state).toBe('finished');
@@ -318,7 +318,7 @@ describe('a payment whose error 0.10.0 has given to the flow, although its outco
 
   test('is not repeated by the first retry after a day, since the bank may have forgotten the key', async () => {
     const { world, bank } = await upgrade();
-    await world.cluster.skip('24h');
+    await world.cluster.jumpClocks('24h');
     await world.call(({ orders, flow }) => orders.retry(flow, ID));
     await world.cluster.advance('2s');
     expect([(await world.order()).reason, bank.calls]).toEqual([expect.stringContaining('forgotten its key'), 2]);

@@ -22,7 +22,7 @@ async function replayAfter(world: LedgerWorld, hours: number, code: Code, next =
   await world.up(code);
   await world.start();
   world.crash();
-  await world.cluster.skip(hours * HOUR_MS);
+  await world.cluster.jumpClocks(hours * HOUR_MS);
   await world.up(next);
   await world.wake();
   await world.cluster.advance('25s');
@@ -76,7 +76,7 @@ test.each(Object.keys(LIMITS))('sleeps and timeouts with %s end as meant after a
   await replayAfter(world, 2, code(true), code(false));
   expect(await deadlinesOf(world)).toEqual([hours, hours, hours]);
   await world.down();
-  await world.cluster.skip((hours - 2) * HOUR_MS);
+  await world.cluster.jumpClocks((hours - 2) * HOUR_MS);
   await world.up(code(false));
   await world.cluster.advance('15s');
   expect(world.effects).toEqual(['ended']);
@@ -123,7 +123,7 @@ test('a message that has come during a hold wins against a date that has passed'
   await world.start();
   await world.wake();
   await world.down();
-  await world.cluster.skip('2h');
+  await world.cluster.jumpClocks('2h');
   await world.up(code(false));
   await world.cluster.advance('15s');
   expect(world.effects).toEqual(['shipped']);
