@@ -148,6 +148,16 @@ test('an attempt that hangs ends at its timeout', async () => {
   expect(gaps(times)).toEqual([3600]);
 });
 
+test('steps that wait for a rate limit get their permits in each interval', async () => {
+  const { cluster, app, times } = await start({}, (shop, note) => {
+    const bank = shop.rateLimit('bank', { limit: 1, interval: '1h' });
+    return { pay: shop.flow('pay', (run) => run.step('charge', () => bank.acquire({ timeout: '1d' }).then(note))) };
+  });
+  await app.run(({ shop, pay }) => Promise.all(['a', 'b', 'c'].map((id) => shop.startRun(pay, id, undefined))));
+  await cluster.skip('1d');
+  expect(gaps(times, HOUR)).toEqual([1, 1]);
+});
+
 test('a skip waits for a slow step', async () => {
   const { cluster, app, times } = await start({}, (shop, note) => {
     const bank = shop.httpClient('bank', { url: 'https://bank.example', timeout: '1m' });
@@ -173,7 +183,7 @@ test('a skip just after a crash misses no time of a schedule', async () => {
   );
   await cluster.advance('3s');
   app.crash();
-  app.startAfter(4000);
+  app.startAfter(7000);
   await cluster.skip('3d');
   expect(gaps(times, MINUTE)).toEqual([1440, 1440]);
 });
