@@ -1,6 +1,16 @@
-/** Names of flows, and the services that have declared them. */
+/** Flows as programs pass them: their names, versions and schemas, and their services. */
+import type { StandardSchema } from '../client/index.ts';
 import { invalidArgument, invalidOption } from '../errors.ts';
 import { checkPart } from './keys.ts';
+import { dataText } from './placeholders.ts';
+import { approved, isStandard } from './schema/event-schema.ts';
+
+/** A declared flow, or a contract. */
+interface GivenFlow {
+  readonly name: string;
+  readonly version?: number | undefined;
+  readonly input?: StandardSchema | undefined;
+}
 
 const declarations = new WeakMap<
   object,
@@ -8,22 +18,41 @@ const declarations = new WeakMap<
 >();
 
 /** Returns a flow that only its service can run. */
-export function declaredFlow(name: string, service: string, version: number): { readonly name: string } {
-  const flow = { name };
+export function declaredFlow({ name, version, input }: GivenFlow, service: string): GivenFlow {
+  const flow = input === undefined ? { name } : { name, input };
   declarations.set(flow, { service, version });
   return flow;
 }
 
-/** Returns the option `version` of a flow. Undefined if the program has passed only a name. */
-export function versionOfFlow(flow: object): number | undefined {
-  return declarations.get(flow)?.version;
+/** Returns the version that a start asks for. Undefined for a contract without one. */
+export function versionOfFlow(flow: GivenFlow): number | undefined {
+  const { version } = declarations.get(flow) ?? flow;
+  if (version === undefined || (Number.isSafeInteger(version) && version >= 1)) return version;
+  throw invalidOption('version', `of the flow ${flow.name} must be a whole number from 1 on`);
 }
 
-/** Returns a flow whose runs ask for this version, or for none. */
-export function withVersion<Flow extends { readonly name: string }>(flow: Flow, version: number | undefined): Flow {
-  const copy = { ...flow };
+/** Returns a flow whose runs ask for this version, or for none. It has no schema. */
+export function withVersion(flow: GivenFlow, version: number | undefined): { readonly name: string } {
+  const copy = { name: flow.name };
   declarations.set(copy, { service: declarations.get(flow)?.service, version });
   return copy;
+}
+
+/** Throws ERR_INVALID_ARGUMENT unless the schema of the flow accepts the input, as JSON. */
+export function checkInput(flow: GivenFlow, input: unknown, id?: string): void {
+  if (flow.input === undefined) return;
+  approvedInput(flow, input === undefined ? input : JSON.parse(dataText('input', input).text), id);
+}
+
+/** Returns the output of the flow's schema. */
+export function approvedInput({ name, input: schema }: GivenFlow, input: unknown, id?: string): unknown {
+  const what = id === undefined ? name : `the run ${id} of ${name}`;
+  return approved(what, checkSchema(name, schema)['~standard'].validate(input), 'input');
+}
+
+export function checkSchema(flow: string, schema: unknown): StandardSchema {
+  if (isStandard(schema)) return schema;
+  throw invalidOption('input', `of the flow ${flow} must be a Standard Schema, such as z.object({ … })`);
 }
 
 /**

@@ -131,7 +131,7 @@ export class Flows implements ServicePart {
     const { service, environment } = this.#context;
     if (environment.takeFlow !== undefined) {
       environment.takeFlow(service, flow);
-      return declaredFlow(name, service, flow.version);
+      return declaredFlow(flow, service) as Flow<Input, Output>;
     }
     if (cron !== undefined) {
       const scheduled = { name, schedule: parseSchedule(cron, timeZone), text: `${cron} ${timeZone}` };
@@ -152,7 +152,7 @@ export class Flows implements ServicePart {
     for (const cause of DOUBT_CAUSES) doubts.inc({ flow: name, cause }, 0);
     this.#flows.set(name, flow);
     if (this.#isStarted) this.#joinLate();
-    return declaredFlow(name, service, flow.version);
+    return declaredFlow(flow, service) as Flow<Input, Output>;
   }
 
   /** The owned shards have left out the runs of a flow that was declared after the start. */

@@ -110,7 +110,11 @@ export function jsonSchemaOf(schema: StandardSchema): JsonSchema | null {
 }
 
 /** Returns the output. Throws ERR_INVALID_ARGUMENT, which names `what`. */
-export function approved(what: string, result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>): unknown {
+export function approved(
+  what: string,
+  result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>,
+  noun = 'data',
+): unknown {
   if (result instanceof Promise) {
     // Its rejection has no other receiver.
     result.catch(() => undefined);
@@ -119,7 +123,7 @@ export function approved(what: string, result: SchemaResult<unknown> | Promise<S
   if (result.issues === undefined) return result.value;
   const issues = result.issues.map(({ message, path = [] }) => ({ message, path: textOfPath(path) }));
   const reasons = issues.map(({ message, path }) => (path === '' ? message : `${path}: ${message}`)).join('; ');
-  throw invalid(`the data of ${what} does not match its schema: ${reasons}`, { details: { issues } });
+  throw invalid(`the ${noun} of ${what} does not match its schema: ${reasons}`, { details: { issues } });
 }
 
 function textOfPath(path: NonNullable<SchemaIssue['path']>): string {

@@ -7,7 +7,7 @@ import { traceOfStart } from '../calls/spans.ts';
 import { cellOfShard, nameInCell, type CellInSet } from '../cells/cell-place.ts';
 import { hasEnded, OpenTransaction } from '../database/open-transaction.ts';
 import type { Database, OrmSql, QueryResult, Sql } from '../database/types.ts';
-import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
+import { checkInput, nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { jsonText } from '../../base/stored-json.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { refuseCustomCodec } from '../text-client.ts';
@@ -101,6 +101,7 @@ export class OutgoingTransaction implements Transaction {
 
   start<Input>(flow: StartableFlow<Input>, id: string, input: Input): void {
     const name = nameOfFlow(flow, this.#envelope.service);
+    checkInput(flow, input, id);
     const { acceptedAt } = this.#envelope;
     this.#add({
       type: 'start',

@@ -1,4 +1,5 @@
 /** Interfaces between transactions of the database, topics and flows. */
+import type { StandardSchema } from '../../client/index.ts';
 import type { Guard, PutOperation, Shard } from '../../client/index.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { IsolationOptions, Sql } from '../database/types.ts';
@@ -15,8 +16,10 @@ export type InvalidationItem = Extract<OutgoingItem, { readonly type: 'invalidat
 /** A flow, as `service.flow` returns it. */
 export interface StartableFlow<Input> {
   readonly name: string;
-  /** Only for the type of the input. Has no value. */
-  readonly input?: Input;
+  /** Schema that checks the input of each start. */
+  readonly input?: StandardSchema<Input, unknown> | undefined;
+  /** In a contract: the version of the flow for which its inputs are made. Default: any. */
+  readonly version?: number | undefined;
 }
 
 /**

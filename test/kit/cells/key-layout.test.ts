@@ -22,7 +22,7 @@ test('the layout knows each key that ServiceKeys and TopicKeys name', () => {
           return false;
         }
       };
-      return (key.endsWith('/') ? ['1', '1/1', '1/1/1'] : ['']).some(isKnown) ? [] : [name];
+      return (key.endsWith('/') ? ['1', '1/1', '1/1/1', '1/1/1/1'] : ['']).some(isKnown) ? [] : [name];
     }),
   );
   expect(unknown).toEqual([]);

@@ -20,15 +20,38 @@ export type Deadline =
  * `service.flow`, or a contract for processes that lack its code.
  *
  * @example
- * export const checkout: Flow<Order, Receipt> = { name: 'checkout' };
+ * export const checkout: Flow<Order, Receipt> = { name: 'checkout', input: Order, version: 1 };
  */
 export interface Flow<Input, Output> extends StartableFlow<Input> {
   /** Only for the type of the result. Has no value. */
   readonly output?: Output;
 }
 
-/** Options of `service.flow`: its schedule, its versions and its concurrency. */
-export interface FlowOptions<Db = unknown> {
+/**
+ * Options of `service.flow`: its input, schedule, versions and concurrency. `Input` is the input of
+ * a start.
+ */
+export interface FlowOptions<Db = unknown, Input = never> {
+  /**
+   * Standard Schema (zod, valibot, arktype) without asynchronous checks. It gets the input as JSON,
+   * and the function gets its output as JSON. Default: `input` of the contract.
+   *
+   * A start with another input fails with ERR_INVALID_ARGUMENT. The instance that owns a run checks
+   * the input again before each replay, and holds the run if it does not fit. A run keeps the
+   * values that the schema has once added as defaults. If the output differs from the input, both
+   * count for the 1 MiB of a run.
+   */
+  readonly input?: StandardSchema | undefined;
+  /**
+   * Functions that convert the input of an older version directly to that of `version`. They apply
+   * when a run begins, unless `earlier` has its version, and when an earlier function continues as
+   * new. The run stores the converted input in place of the old one.
+   *
+   * @example
+   * { version: 2, migrate: { 1: (old) => ({ ...old, currency: 'EUR' }) } }
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- The type of an old input is often gone.
+  readonly migrate?: Readonly<Record<number, (old: any) => Input>> | undefined;
   /**
    * Times at which the service starts a run, as a cron expression of five or six fields. The id of
    * the run contains its time, for example `report@2026-12-20T02:00Z`, and its input is that time
@@ -56,18 +79,20 @@ export interface FlowOptions<Db = unknown> {
    * Version of the function, default 1. Each run stays with the version that has begun it.
    *
    * A start asks for the version of the flow that it is given, so that an input goes only to the
-   * code that it was made for. An instance without that version holds the run. A start with a
-   * contract asks for none, and takes the version of the instance that begins the run. After
-   * `continueAsNew`, a run takes the higher of its own version and the current one.
+   * code that it was made for. An instance that has neither that version nor its `migrate`
+   * holds the run. A start with a contract without `version` asks for none, and takes the version
+   * of the instance that begins the run. After `continueAsNew`, a run takes the higher of its own
+   * version and the current one.
    */
   readonly version?: number | undefined;
   /**
-   * Functions of other versions, as long as they have open runs.
+   * Functions of other versions, as long as they have open runs. If a version had the option
+   * `input`, give it as `{ work, input }`, because its queued runs need that schema's defaults.
    *
    * @example
    * orders.flow('checkout', checkout, { version: 2, earlier: { 1: checkoutV1 } });
    */
-  readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown, Db>>> | undefined;
+  readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown, Db> | EarlierVersion<Db>>> | undefined;
   /** Has no effect: a bug always holds its run. */
   readonly onBug?: 'hold' | undefined;
   /** Has no effect: every flow stops a run that could repeat or lose an effect. */
@@ -78,6 +103,12 @@ export interface FlowOptions<Db = unknown> {
    * has lasted for more than a minute does not count either.
    */
   readonly concurrency?: number | undefined;
+}
+
+/** An earlier function of a flow, with the schema of its input. */
+export interface EarlierVersion<Db = unknown> {
+  readonly work: FlowFunction<never, unknown, Db>;
+  readonly input: StandardSchema;
 }
 
 /**

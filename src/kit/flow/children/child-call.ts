@@ -1,5 +1,7 @@
 /** A call of `run.child` or `run.children`: its arguments, and what the function gets for it. */
-import { invalidOption, KvorumError } from '../../../errors.ts';
+import type { StandardSchema } from '../../../client/index.ts';
+import { invalidOption, KvorumError, messageOf } from '../../../errors.ts';
+import { checkInput } from '../../flow-name.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { JournalEntry } from '../stored/journal-entry.ts';
@@ -19,6 +21,7 @@ export interface ChildCall extends StepChanges {
   readonly isSingle: boolean;
   /** Version of the flow, unless the parent has only its contract. */
   readonly version: number | undefined;
+  readonly schema: StandardSchema | undefined;
   readonly undoRetryForMs: number | undefined;
   readonly undo: ((attempt: ChildUndoAttempt) => unknown) | undefined;
 }
@@ -37,6 +40,15 @@ export function checkChildren(name: string, list: unknown): readonly ChildSlot[]
     checkChildBytes(`the input of ${id}`, { result: input });
     return { id, input };
   });
+}
+
+/** Only for a new call: children that have started may have the inputs of an older version. */
+export function checkChildInputs({ flow, schema, children }: ChildCall): void {
+  try {
+    for (const { id, input } of children) checkInput({ name: flow, input: schema }, input, id);
+  } catch (error) {
+    throw new Misuse(messageOf(error));
+  }
 }
 
 /** `count`: children of all calls of `run.children` in a run. */

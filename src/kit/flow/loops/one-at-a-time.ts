@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 
 import { invalidArgument, KvorumError, messageOf } from '../../../errors.ts';
-import { versionOfFlow, withVersion } from '../../flow-name.ts';
+import { checkInput, versionOfFlow, withVersion } from '../../flow-name.ts';
 import { checkPart } from '../../keys.ts';
 import type { Transaction } from '../../tx/types.ts';
 import { loopFunctions, NEXT_MESSAGE, QUEUED_MESSAGE, REMEMBERED_IDS, RESTARTED } from '../stored/loop-messages.ts';
@@ -79,7 +79,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
     throw invalidArgument('flow', message);
   }
   const execute = (run: Run, id: string, input: unknown, version?: number): Promise<unknown> =>
-    run.child(withVersion(flow as Flow<unknown, unknown>, version), id, input).catch((error: unknown) => {
+    run.child(withVersion(flow, version), id, input).catch((error: unknown) => {
       if (!CancelledError.is(error))
         throw new Error(`the run ${id} of ${flow.name} has failed: ${messageOf(error)}`, { cause: error });
     });
@@ -106,6 +106,7 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
         `${name}.add needs a transaction or a service as its first argument`,
       );
     }
+    checkInput(flow, input, id);
     const data = { id: checkPart('id', id), input: asJson('input', input), version: versionOfFlow(flow) };
     const whole: QueueMarker = { loop: { flow: name, id: key }, input: data.input };
     const isLarge = bytesOf(JSON.stringify(data.input ?? null)) > MAX_COPIED_BYTES;

@@ -19,7 +19,7 @@ import type { RunRecord, StoredMessage } from '../stored/records.ts';
 import { messageWrite, sendMessage, startWrite, type RunMessage, type RunStart } from './requests.ts';
 import { earlyPuts } from './early-messages.ts';
 import { checkSameInput, type StoredStart } from './same-input.ts';
-import { nameOfFlow, versionOfFlow } from '../../flow-name.ts';
+import { checkInput, nameOfFlow, versionOfFlow } from '../../flow-name.ts';
 import { sortable } from '../../keys.ts';
 import { refuseCustomCodec } from '../../text-client.ts';
 import type { KitContext } from '../../types.ts';
@@ -132,6 +132,7 @@ export class ServiceTransactions {
         attempt.guarded(() => {
           refuseCustomCodec(context);
           const flow = nameOfFlow(given, context.service);
+          checkInput(given, input, id);
           const trace = traceOfStart(context.tracer, flow, id);
           const start = { flow, id, input, startVersion: versionOfFlow(given), ...trace };
           const write = startWrite(context, start);

@@ -41,6 +41,7 @@ import type { EffectEntry, JournalEntry, StepEntry } from './journal-entry.ts';
 import type {
   ChildOutcome,
   FinishedRun,
+  InputFields,
   ParentLink,
   RunDecisions,
   RunRecord,
@@ -280,6 +281,10 @@ export class Journal {
   /** The run stays with this version of its flow. */
   bindVersion(flowVersion: number): void {
     this.#change({ flowVersion });
+  }
+
+  setInput(fields: InputFields): void {
+    this.#change(fields);
   }
 
   startClock(clockAt: number): void {

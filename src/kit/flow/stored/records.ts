@@ -31,9 +31,11 @@ export interface RunRecord extends StopFields {
   readonly flowVersion?: number;
   /** Version of the flow that the caller of the start knows; 0 for none. */
   readonly startVersion?: number;
-  /** Takes the place of a `startVersion` of 1. See `startFields`. */
+  /** Takes the place of `startVersion` if that is 1 (see `startFields`), or after `migrate`. */
   readonly askedVersion?: number;
   readonly input?: unknown;
+  /** Output of the flow's schema, if it differs from `input`. See flow-input.ts. */
+  readonly checkedInput?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
   /** Time of the call by the cluster's clock, if it differs from `at`. See `RunClock`. */
@@ -66,6 +68,8 @@ export interface RunRecord extends StopFields {
   /** Last write of the earlier rounds, or the lost write of a run of this id that has ended. */
   readonly lastWrite?: RunWrite;
 }
+
+export type InputFields = Pick<RunRecord, 'input' | 'checkedInput' | 'askedVersion'>;
 
 /** A write, and its place in the run. */
 export interface RunWrite extends StepWrite {

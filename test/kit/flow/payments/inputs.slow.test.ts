@@ -1,7 +1,6 @@
 /** An input goes only to the code that it was made for, and no message vanishes. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { declaredFlow } from '../../../../src/kit/flow-name.ts';
 import { oneAtATime, service, type Flow, type Run, type Service } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import { PaymentWorld, type Code } from './payment-world.ts';
@@ -80,7 +79,7 @@ test('a run that waits for its version for long is reported, and continues with 
   const world = await PaymentWorld.start(() => null);
   await world.app.run(({ shop }) => shop.close());
   await world.up(() => 'new', { flow: { version: 2 } });
-  await world.app.run(({ shop }) => shop.startRun(declaredFlow('order', 'shop', 1), '2', null));
+  await world.app.run(({ shop }) => shop.startRun({ name: 'order', version: 1 }, '2', null));
   await world.cluster.advance('6m');
   expect([...new Set(world.app.errors.map(String))]).toEqual([
     expect.stringContaining('declare earlier: { 1: FUNCTION }'),

@@ -84,8 +84,8 @@ export const kit = inArea('kit', [
     name: 'flow-changes-stored-input',
     file: 'src/kit/flow/run/live-run.ts',
     about: 'A flow gets a copy of its input: a failure stores the record again.',
-    find: 'ownCopy(input)',
-    replace: 'input',
+    find: 'ownCopy(input.value)',
+    replace: 'input.value',
   },
   {
     name: 'flow-changes-stored-result',

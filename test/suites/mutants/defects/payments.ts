@@ -256,10 +256,10 @@ export const payments = inArea('kit', [
   },
   {
     name: 'next-round-goes-back',
-    file: 'src/kit/flow/run/end/run-end.ts',
+    file: 'src/kit/flow/run/end/next-round.ts',
     about: 'After a rollback, the next round stays with its version.',
-    find: 'Math.max(flowVersion, run.flow.version)',
-    replace: 'run.flow.version',
+    find: 'from > flow.version',
+    replace: 'false',
   },
   {
     name: 'unread-message-vanishes',

@@ -1,6 +1,6 @@
 /** ChildCalls answers `run.child` and `run.children`, as run-steps.ts does for steps. */
 import { messageOf } from '../../../../errors.ts';
-import { otherChildren, settledOf, type ChildCall } from '../../children/child-call.ts';
+import { checkChildInputs, otherChildren, settledOf, type ChildCall } from '../../children/child-call.ts';
 import { bytesOfList } from '../../stored/child-keys.ts';
 import { undoChildren } from '../../children/child-undo.ts';
 import type { RunChildren } from '../../children/run-children.ts';
@@ -98,6 +98,7 @@ export class ChildCalls {
   #begin(name: string, request: ChildCall, keys: KeyFields, fields: ChildEntry): boolean {
     const { owner, run, calls } = this.#parts;
     if (run.hasLeft || run.machine.hasOutcome || run.repairs.isCancelDue || run.lostWrites !== undefined) return false;
+    checkChildInputs(request);
     calls.storePassed();
     const id = childCallId(stepKey(owner.context.service, run, name, keys, false));
     run.children.begin(name, id, request, { ...fields, follows: run.journal.lastOrder });

@@ -11,6 +11,7 @@
  * so need not repeat its inner calls.
  */
 import { currentContext } from '../../../calls/call-context.ts';
+import { nextRoundOf, type NextRound } from '../end/next-round.ts';
 import type { JournalEntry } from '../../stored/journal-entry.ts';
 import { MAX_STEPS } from '../../stored/records.ts';
 import { CancelledError } from '../../api/cancelled-error.ts';
@@ -69,7 +70,7 @@ export class RunCalls {
   /** The run is cancelled, or has given up its open steps. */
   #isCancelled = false;
   #hasNewResult = false;
-  #nextRound: { readonly state: unknown } | null = null;
+  #nextRound: NextRound | null = null;
   /** Context of the flow's function. */
   #context: object | null = null;
 
@@ -96,12 +97,12 @@ export class RunCalls {
   }
 
   /** Null unless the function has called `continueAsNew`. */
-  get nextRound(): { readonly state: unknown } | null {
+  get nextRound(): NextRound | null {
     return this.#nextRound;
   }
 
   continueWith(state: unknown): void {
-    this.#nextRound = { state };
+    this.#nextRound = nextRoundOf(this.#run.flow, this.#run.journal, state);
   }
 
   get isCancelled(): boolean {

@@ -190,11 +190,7 @@ export class RunHandle implements Run {
       checkOptions('run.child', options, CHILD_OPTIONS);
       const name = `child/${nameOfFlow(flow, this.#parts.run.service)}/${checkPart('id', id)}`;
       const children = [{ id, input: asJson('input', input) }];
-      return this.#startChildren(
-        { name, flow: flow.name, version: versionOfFlow(flow), children, isSingle: true },
-        options,
-        isAwaited,
-      );
+      return this.#startChildren(flow, { name, children, isSingle: true }, options, isAwaited);
     });
   }
 
@@ -207,16 +203,19 @@ export class RunHandle implements Run {
     return this.#observed((isAwaited) => {
       checkOptions('run.children', options, CHILDREN_OPTIONS);
       checkPart('name of the children', name);
-      const call = { name, flow: nameOfFlow(flow, this.#parts.run.service), children: checkChildren(name, list) };
-      return this.#startChildren({ ...call, version: versionOfFlow(flow), isSingle: false }, options, isAwaited);
+      nameOfFlow(flow, this.#parts.run.service);
+      const call = { name, children: checkChildren(name, list), isSingle: false };
+      return this.#startChildren(flow, call, options, isAwaited);
     });
   }
 
   #startChildren<T>(
-    call: Omit<ChildCall, 'undo' | 'undoRetryForMs'>,
+    flow: Flow<unknown, unknown>,
+    given: Pick<ChildCall, 'name' | 'children' | 'isSingle'>,
     options: ChildOptions<T>,
     isAwaited: () => boolean,
   ): Promise<unknown> {
+    const call = { ...given, flow: flow.name, version: versionOfFlow(flow), schema: flow.input };
     const { name } = call;
     const { undo } = options as ChildOptions;
     if (undo !== undefined && typeof undo !== 'function') throw invalidOption('undo', `of ${name} must be a function`);

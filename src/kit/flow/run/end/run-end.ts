@@ -6,16 +6,16 @@ import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent, type EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../stored/child-keys.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
-import { hasAskedForTurn } from '../../loops/restarted-run.ts';
 import { cancelMarker } from '../../loops/loop-children.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
-import { inputVersionOf, RUN_FORMAT, storedValue } from '../../stored/records.ts';
+import { RUN_FORMAT, storedValue } from '../../stored/records.ts';
 import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../stored/records.ts';
 import { nextRunId, originOf, runIdAfter } from '../../stored/run-id.ts';
 import { restoredError, storedError } from '../../stored/stored-error.ts';
 import type { JournalWriter } from '../journal/journal-writer.ts';
 import type { Journal } from '../../stored/journal.ts';
 import type { Replay } from '../replay/replay.ts';
+import type { NextRound } from './next-round.ts';
 import { hasCaller } from './run-caller.ts';
 import type { RunOwner } from '../run-types.ts';
 import { messageIdOf } from '../../requests/early-messages.ts';
@@ -174,23 +174,20 @@ export class RunEnd {
     await starting.finally(() => this.#owner.reload(run));
   }
 
-  async continueAsNew(state: unknown): Promise<void> {
+  async continueAsNew({ state, input, flowVersion }: NextRound): Promise<void> {
     const run = this.#run;
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { awaited, caller, repairs, parent, flowVersion = 1 } = journal.record;
-    // The wait for a turn passes on the input of the restart, which keeps its version.
-    const askedVersion = hasAskedForTurn(journal) ? inputVersionOf(journal.record) : 0;
+    const { awaited, caller, repairs, parent } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
       format: RUN_FORMAT,
-      input: state,
+      input,
       at: run.now(),
       // The round stores nothing before its first step, so other code must not take it for new.
-      // After a rollback, the earlier version may not understand the state.
-      flowVersion: askedVersion || Math.max(flowVersion, run.flow.version),
+      flowVersion,
       ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
       ...(caller !== undefined && { caller }),

@@ -4,11 +4,12 @@
  */
 import { sleep } from '../../../../base/environment.ts';
 import type { Shard } from '../../../../client/index.ts';
-import { KvorumError } from '../../../../errors.ts';
+import { KvorumError, messageOf } from '../../../../errors.ts';
 import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
 import type { ExportedRun } from '../../stored/run-export.ts';
+import { inputVersionOf, type RunRecord } from '../../stored/records.ts';
 import { KeptIds } from '../../loops/kept-ids.ts';
 import { ShardEnds } from '../../copies/shard-ends.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
@@ -24,6 +25,7 @@ import { LiveRun } from '../live-run.ts';
 import { ResidentRun } from '../resident-run.ts';
 import { NO_DELIVERIES, type DeclaredFlow, type RunOwner } from '../run-types.ts';
 import { StallWatch } from '../attempts/stall-watch.ts';
+import { currentInput } from './flow-input.ts';
 
 /** Interval at which a replay is looked at. */
 const LOOK_MS = 1000;
@@ -132,12 +134,30 @@ export class DryRuns {
     // A step that was under way during the export looks like one whose owner has crashed.
     const { halt } = journal;
     if (halt !== null && halt.stop.kind !== 'unknownOutcome') return steps.explain(halt.reason, run.replay.hasThrown);
+    const problem = inputProblem(flow, exported.record);
+    if (problem !== null) return problem;
     const [older] = [...run.replay.positions.olderUnasked].map(decodeURIComponent);
     if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return null;
     return (
       `the run would execute ${steps.next}, and the code has not asked for ${older}. An older version has stored ` +
       `${older}, so the run is not held. Declare was, or removed: ['${older}'], also if another step calls ${older}`
     );
+  }
+}
+
+/**
+ * Checks the input of a run that stays with an earlier function, as a sample of the state with
+ * which it may continue as new.
+ */
+function inputProblem(flow: DeclaredFlow, record: RunRecord): string | null {
+  const from = record.flowVersion ?? (inputVersionOf(record) || 1);
+  const mayContinue = flow.migrate.has(from) || record.origin !== undefined;
+  if (!mayContinue || from >= flow.version || !flow.earlier.has(from)) return null;
+  try {
+    currentInput(flow, record, from);
+    return null;
+  } catch (error) {
+    return `the run could not continue as new with version ${flow.version}: ${messageOf(error)}`;
   }
 }
 
@@ -158,7 +178,7 @@ class DrySteps {
       (work: FlowFunction<unknown, unknown>): FlowFunction<unknown, unknown> =>
       (run, input) =>
         work(this.#handleOf(run), input);
-    const earlier = new Map([...flow.earlier].map(([version, work]) => [version, dry(work)]));
+    const earlier = new Map([...flow.earlier].map(([version, each]) => [version, { ...each, work: dry(each.work) }]));
     return { ...flow, work: dry(flow.work), earlier };
   }
 

@@ -1,39 +1,54 @@
 /**
  * Selects the function of a flow for a run. An input goes only to the version that it was made for.
  */
+import { messageOf } from '../../../../errors.ts';
 import { isUseOfLostPart } from '../../../placeholders.ts';
 import type { FlowFunction } from '../../api/types.ts';
 import type { Journal } from '../../stored/journal.ts';
+import { shortProblem } from '../../stop/run-stop.ts';
 import type { DeclaredFlow } from '../run-types.ts';
+import { checkedInput, currentInput, type CurrentInput } from './flow-input.ts';
 
-export interface FlowCode {
-  readonly version: number;
-  /** Null if the code lacks the version. */
-  readonly work: FlowFunction<unknown, unknown> | null;
-  readonly removed: readonly string[];
-}
+export type FlowCode = { readonly version: number; readonly removed: readonly string[] } & (
+  | { readonly work: FlowFunction<unknown, unknown>; readonly input: CurrentInput }
+  /** The run is held. `lacksVersion`: perhaps only until the end of a rolling deploy. */
+  | { readonly work: null; readonly problem: string; readonly lacksVersion: boolean }
+);
 
 /**
  * `isFirst`: no earlier owner can have begun a step. Otherwise a run without a number may have
  * begun version 1: see `startFields`.
  */
-export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst: boolean): FlowCode {
+export function codeOf(flow: DeclaredFlow, journal: Journal, isFirst: boolean): FlowCode {
+  const { record, entries } = journal;
   const { flowVersion, askedVersion: startVersion = record.startVersion ?? 0, failure } = record;
   const hasBegun = entries.size > 0 || failure !== undefined;
   const forNewRun = startVersion !== 0 ? startVersion : !isFirst && flow.earlier.has(1) ? 1 : flow.version;
   const version = flowVersion ?? (hasBegun ? 1 : forNewRun);
-  if (version === flow.version) return flow;
-  return { version, work: flow.earlier.get(version) ?? null, removed: [] };
+  const earlier = flow.earlier.get(version);
+  if (earlier === undefined && version !== flow.version && !(flow.migrate.has(version) && isUnbegun(journal))) {
+    const problem = `the run needs version ${version} of the flow, and the code lacks it. Deploy that version, or declare earlier: { ${version}: FUNCTION }`;
+    return { version, work: null, removed: [], problem, lacksVersion: true };
+  }
+  try {
+    if (earlier !== undefined)
+      return { version, work: earlier.work, removed: [], input: checkedInput({ ...earlier, name: flow.name }, record) };
+    return {
+      version: flow.version,
+      work: flow.work,
+      removed: flow.removed,
+      input: currentInput(flow, record, version),
+    };
+  } catch (error) {
+    const problem = `${shortProblem(messageOf(error))}. Deploy code that accepts the input, or cancel the run and restart it with another input`;
+    return { version, work: null, removed: [], problem, lacksVersion: false };
+  }
 }
 
 /** Whether the journal says that no owner has begun the run. See `startFields`. */
 export function isUnbegun({ record, entries }: Journal): boolean {
   const { flowVersion, startVersion = 1, failure } = record;
   return flowVersion === undefined && startVersion !== 1 && entries.size === 0 && failure === undefined;
-}
-
-export function missingVersion(version: number): string {
-  return `the run needs version ${version} of the flow, and the code lacks it. Deploy that version, or declare earlier: { ${version}: FUNCTION }`;
 }
 
 /**
