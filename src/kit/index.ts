@@ -26,10 +26,12 @@ export type {
   RunError,
   RunRepair,
   RunState,
+  RunTags,
   StepDescription,
   UndoDescription,
   UnreadMessages,
 } from './flow/stored/run-description.ts';
+export type { RunProblem } from './flow/stored/run-problem.ts';
 export type {
   LostWrite,
   LostWritesStop,

@@ -222,6 +222,11 @@ export class ServiceKeys extends withKinds(SERVICE_KINDS) {
     return `${this.leased}compared/`;
   }
 
+  /** Leased shares of the instances in `concurrency.total`. See shared-places.ts. */
+  places(flow: string): string {
+    return `${this.leased}places/${encodeURIComponent(flow)}/`;
+  }
+
   /** Time up to which the runs of a scheduled flow were started. */
   schedule(flow: string): string {
     return this.schedules + encodeURIComponent(flow);

@@ -1,11 +1,11 @@
 /** Flows of a service: declares them, starts their runs, and runs them on the owned shards. */
 import { within } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
-import { invalidOption, KvorumError } from '../../errors.ts';
+import { invalidArgument, invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../../base/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../../base/stored-json.ts';
-import { currentStep } from '../calls/attempt-calls.ts';
+import { currentStep, mistake } from '../calls/attempt-calls.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { instancesOf, unlessForbidden } from '../names/known-names.ts';
@@ -38,6 +38,7 @@ import { StallWatch } from './run/attempts/stall-watch.ts';
 import { Deliveries, type EventBacklog } from './run/waits/deliveries.ts';
 import { checkSameInput } from './requests/same-input.ts';
 import { parseSchedule } from './schedules/schedule.ts';
+import { QueueReader } from './shard/queue-reader.ts';
 import { ShardRuns } from './shard/shard-runs.ts';
 import { restoredError } from './stored/stored-error.ts';
 import { TimerWatch } from './shard/timer-watch.ts';
@@ -78,6 +79,7 @@ export class Flows implements ServicePart {
   readonly #loads = new Bulkhead('runs', MAX_LOADS, Infinity);
   readonly #memory: JournalMemory;
   readonly #queue: RunQueue;
+  readonly #queueReader: QueueReader;
   readonly #failingSteps: FailingSteps;
   readonly #stalls: StallWatch;
   readonly #kept: KeptAttempts;
@@ -104,7 +106,8 @@ export class Flows implements ServicePart {
     this.#transaction = transaction;
     this.#capacity = capacity;
     this.#memory = new JournalMemory(context.environment, maxJournalBytes);
-    this.#queue = new RunQueue(context.environment, context.environment.maxIdleBytes ?? maxJournalBytes * IDLE_SHARE);
+    this.#queue = new RunQueue(context, context.environment.maxIdleBytes ?? maxJournalBytes * IDLE_SHARE);
+    this.#queueReader = new QueueReader(context);
     this.#timers = new TimerWatch(context, this.#shards);
     this.#results = new ResultWaits(context);
     this.#resultLease = new ResultLease(context);
@@ -191,6 +194,10 @@ export class Flows implements ServicePart {
     const input = asJson('input', given);
     const asked = { ...run, input, startVersion };
     const step = currentStep();
+    if (step?.caller.flow === flow && this.#flows.get(flow)?.total !== undefined) {
+      const message = `a step of ${flow} keeps its place in concurrency.total, so it cannot wait for a run of that flow: use run.child`;
+      throw mistake(invalidArgument('flow', message));
+    }
     let isSent = false;
     let isNew = false;
     const start = async (): Promise<FoundRun> => {
@@ -313,6 +320,7 @@ export class Flows implements ServicePart {
       loads: this.#loads,
       memory: this.#memory,
       queue: this.#queue,
+      queueReader: this.#queueReader,
       timerReader: this.#timers.reader,
       stalls: this.#stalls,
       kept: this.#kept,
@@ -348,6 +356,6 @@ export class Flows implements ServicePart {
     this.#deliveries.stop();
     this.#restores.stop();
     this.#retired.stop();
-    await Promise.all([this.#timers.stop(), this.#results.stop()]);
+    await Promise.all([this.#timers.stop(), this.#results.stop(), this.#queue.stop()]);
   }
 }

@@ -29,9 +29,9 @@ export interface Flow<Input, Output> extends StartableFlow<Input> {
 
 /**
  * Options of `service.flow`: its input, schedule, versions and concurrency. `Input` is the input of
- * a start.
+ * a start, and `Checked` that of the function.
  */
-export interface FlowOptions<Db = unknown, Input = never> {
+export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
   /**
    * Standard Schema (zod, valibot, arktype) without asynchronous checks. It gets the input as JSON,
    * and the function gets its output as JSON. Default: `input` of the contract.
@@ -100,9 +100,47 @@ export interface FlowOptions<Db = unknown, Input = never> {
   /**
    * Largest number of runs that an instance executes at once, in each cell. Runs that sleep, wait
    * or back off do not count. If you omit the option, the limit is 1,000, and a run whose attempt
-   * has lasted for more than a minute does not count either.
+   * has lasted for more than a minute does not count either. For a limit over all instances, pass
+   * `{ total }`.
    */
-  readonly concurrency?: number | undefined;
+  readonly concurrency?: number | ConcurrencyLimits | undefined;
+  /**
+   * Returns the priority of a run, a whole number from -1,000 to 1,000. Each instance gives its
+   * next free slot to its waiting run with the highest priority. Runs of the same priority keep
+   * their order. Default 0.
+   *
+   * @example
+   * { concurrency: { total: 20 }, priority: ({ isUrgent }) => (isUrgent ? 1 : 0) }
+   */
+  readonly priority?: ((input: Checked) => number) | undefined;
+  /**
+   * Returns up to 8 tags, by which `service.runs` finds a run. Name and value may have 255 bytes
+   * together. A tag that is null or undefined is left out, and any other value becomes text.
+   *
+   * The instance that owns a run calls `tags` and `priority` just after the start, and again before
+   * each replay. If one of them throws, the run is held. For a run with an earlier function, they
+   * get the converted input. If that fails, the run keeps its tags, and has priority 0.
+   *
+   * @example
+   * { tags: ({ customer, plan }) => ({ customer, plan }) }
+   */
+  readonly tags?: ((input: Checked) => Readonly<Record<string, TagValue | null | undefined>>) | undefined;
+}
+
+/** Value of a tag. It is stored as text, so 42 equals '42'. */
+export type TagValue = string | number | boolean;
+
+/** Option `concurrency` of a flow. */
+export interface ConcurrencyLimits {
+  /**
+   * Largest number of runs that all instances together execute at once, in each cell. A run keeps
+   * its place as long as one of its attempts is under way, even if that only waits. An attempt
+   * counts until its `timeout`, or until its instance has lost its shards, when its `signal`
+   * aborts. While instances have different totals, the lowest applies.
+   */
+  readonly total?: number | undefined;
+  /** Largest number for each instance. Default: `total`. */
+  readonly perInstance?: number | undefined;
 }
 
 /** An earlier function of a flow, with the schema of its input. */
@@ -477,6 +515,17 @@ export interface Run<Input = unknown, Db = unknown> {
    * from `now()`. A number of 10^12 or more holds the run, because it is a timestamp.
    */
   sleep(duration: Duration | Deadline, options?: SleepOptions): Promise<void>;
+  /**
+   * Stores a JSON value of up to 1 KiB as the `progress` of the run, which `service.run`,
+   * `service.runs`, the command line and the console show. It is not a step, so you may call it as
+   * often as you like, also inside a step, and add it to a flow that has open runs. The call does
+   * not wait: the value is stored with the next commit of the run, or else at once. It stays until
+   * the next call, also after `continueAsNew` and the end of the run.
+   *
+   * @example
+   * await run.report({ phase: 'dunning', reminders: 2 });
+   */
+  report(progress: unknown): Promise<void>;
   /**
    * Returns the time of the cluster in milliseconds since 1970. The value is the same in each
    * replay, because it is the time at which the latest step, wait or child ended. Before the first

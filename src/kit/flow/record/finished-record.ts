@@ -1,6 +1,6 @@
 /**
  * Makes the record of a run that ends. Invariant: the record has at most `MAX_RECORD_BYTES` beside
- * the result or error, which is never shortened.
+ * its labels and the result or error, which are never shortened.
  */
 import { passedStep } from '../stored/journal-entry.ts';
 import { bytesOf, inputVersionOf } from '../stored/records.ts';
@@ -27,6 +27,7 @@ export interface EndedRun {
   /** Messages that the run has not read, the oldest first. */
   readonly messages?: readonly StoredMessage[];
   readonly version: string | undefined;
+  readonly labels?: Pick<FinishedRun, 'tags' | 'progress'>;
 }
 
 type Details = Omit<FinishedRun, keyof StoredValue | 'error'>;
@@ -53,7 +54,7 @@ const MAX_DATA = 256;
 const MAX_UNREAD = 100;
 
 export function finishedRecord(run: EndedRun): FinishedRun {
-  const { record, entries, outcome, at, unused, messages = [], version } = run;
+  const { record, entries, outcome, at, unused, messages = [], version, labels } = run;
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
   const { at: started, trace, parent, formerParent, lastWrite, repairs = [] } = record;
@@ -88,9 +89,9 @@ export function finishedRecord(run: EndedRun): FinishedRun {
       ...(isShortened ? { input: cut(inputText, lengths.input), isInputShortened: true } : { input: record.input }),
       steps: ordered.map((entry, i) => recordedStep(entry, resultTexts[i]!, started ?? at, lengths.step)),
     };
-    if (jsonBytes(details) <= room) return { ...outcome, ...details };
+    if (jsonBytes(details) <= room) return { ...outcome, ...details, ...labels };
   }
-  return { ...outcome, ...withFewerSteps(details, room) };
+  return { ...outcome, ...withFewerSteps(details, room), ...labels };
 }
 
 /** See `RunDescription.lastingSteps`. */

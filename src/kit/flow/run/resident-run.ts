@@ -63,6 +63,10 @@ export class ResidentRun implements Resident, QueuedRun {
     return this.live?.hasLeft ?? this.#isDropped;
   }
 
+  get priority(): number {
+    return this.live?.priority ?? 0;
+  }
+
   get state(): ActiveRun {
     const { flow, live } = this;
     return {

@@ -8,7 +8,8 @@
  * A run needs a slot to be loaded, to be woken and to begin an attempt, and frees it whenever it
  * waits. Otherwise runs that sleep for days would block all others. An attempt that has begun never
  * waits for a slot, since it may hold a lock for which the active runs wait: it continues at once,
- * and gets the next free slot.
+ * and gets the next free slot. With `concurrency.total`, such an attempt keeps its slot instead,
+ * and each slot needs one of the places that the instances share.
  *
  * | the run                                     | is                 | limit                     |
  * |---------------------------------------------|--------------------|---------------------------|
@@ -17,7 +18,10 @@
  * | awaits a promise, such as that of `execute` | pinned: must stay  | new ones in 10 s          |
  */
 import { inBackground } from '../../background-context.ts';
-import type { KitEnvironment } from '../../types.ts';
+import type { KitContext, KitEnvironment } from '../../types.ts';
+import type { PlaceDemand } from './place-rules.ts';
+import { SharedPlaces } from './shared-places.ts';
+import { TicketLine, type LinkedTicket } from './ticket-line.ts';
 
 /** Default of `FlowOptions.concurrency`. */
 const CONCURRENCY = 1000;
@@ -42,12 +46,15 @@ const SOON_MS = 60_000;
 export type LaneKind = 'due' | 'repair' | 'held';
 
 interface QueuedFlow {
+  readonly name: string;
   readonly concurrency: number | undefined;
+  readonly total: number | undefined;
 }
 
 /** A run in memory, as the queue needs it. */
 export interface QueuedRun {
   readonly flow: QueuedFlow;
+  readonly id: string;
   /** The run has got a slot. */
   gotSlot(): void;
   /** Called at intervals while the run has a slot. */
@@ -55,10 +62,10 @@ export interface QueuedRun {
 }
 
 /** A due run that waits for a slot. */
-export interface Ticket {
+export interface Ticket extends LinkedTicket<Ticket> {
+  readonly id: string;
   /** Null if the ticket is void. */
   owner: TicketOwner | null;
-  next: Ticket | null;
 }
 
 export interface TicketOwner {
@@ -80,8 +87,9 @@ class Lane {
   readonly pinned = new Map<QueuedRun, number>();
   /** Pinned runs that continue. They come before the tickets, since they are in memory. */
   readonly urgent = new Set<QueuedRun>();
-  first: Ticket | null = null;
-  last: Ticket | null = null;
+  readonly tickets = new TicketLine<Ticket>();
+  /** Null unless the flow has `concurrency.total`. */
+  places: SharedPlaces | null = null;
   hasTimer = false;
 
   constructor(limit: number) {
@@ -89,11 +97,17 @@ class Lane {
   }
 
   get hasRoom(): boolean {
-    return this.active.size < this.limit;
+    return this.active.size < Math.min(this.limit, this.places?.limit ?? Infinity);
+  }
+
+  get demand(): PlaceDemand {
+    const active = this.active.size;
+    return { active, wanted: Math.min(this.limit, active + this.urgent.size + this.tickets.size) };
   }
 }
 
 export class RunQueue {
+  readonly #context: KitContext;
   readonly #environment: KitEnvironment;
   readonly #maxIdleBytes: number;
   readonly #lanes = new Map<QueuedFlow, Record<LaneKind, Lane>>();
@@ -107,17 +121,16 @@ export class RunQueue {
   #idleBytes = 0;
   #isLookDue = false;
 
-  constructor(environment: KitEnvironment, maxIdleBytes: number) {
-    this.#environment = environment;
+  constructor(context: KitContext, maxIdleBytes: number) {
+    this.#context = context;
+    this.#environment = context.environment;
     this.#maxIdleBytes = maxIdleBytes;
   }
 
   /** Redeems the ticket at its turn, which may be now. */
   add(flow: QueuedFlow, kind: LaneKind, ticket: Ticket): void {
     const lane = this.#lanesOf(flow)[kind];
-    if (lane.last === null) lane.first = ticket;
-    else lane.last.next = ticket;
-    lane.last = ticket;
+    lane.tickets.add(ticket);
     this.#fill(lane);
   }
 
@@ -137,7 +150,9 @@ export class RunQueue {
 
   /** Gives the run the next free slot for attempts. */
   reserveNextSlot(run: QueuedRun): void {
-    this.#lanesOf(run.flow).due.urgent.add(run);
+    const { urgent, places } = this.#lanesOf(run.flow).due;
+    urgent.add(run);
+    places?.review();
   }
 
   /** The run gives up its slot, and has to stay in memory. */
@@ -198,12 +213,27 @@ export class RunQueue {
     this.#laneOfRun.delete(run);
   }
 
+  async stop(): Promise<void> {
+    await Promise.all([...this.#lanes.values()].flatMap(({ due }) => due.places?.stop() ?? []));
+  }
+
   #lanesOf(flow: QueuedFlow): Record<LaneKind, Lane> {
     return this.#lanes.getOrInsertComputed(flow, () => ({
-      due: new Lane(flow.concurrency ?? CONCURRENCY),
+      due: this.#dueLane(flow),
       repair: new Lane(SIDE_SLOTS),
       held: new Lane(SIDE_SLOTS),
     }));
+  }
+
+  #dueLane({ name, concurrency = CONCURRENCY, total }: QueuedFlow): Lane {
+    const lane = new Lane(concurrency);
+    if (total === undefined) return lane;
+    lane.places = new SharedPlaces(this.#context, name, total, {
+      demand: () => lane.demand,
+      nextId: () => (lane.urgent.values().next().value ?? lane.tickets.first)?.id,
+      admit: () => this.#admit(lane),
+    });
+    return lane;
   }
 
   #release(run: QueuedRun): void {
@@ -224,18 +254,18 @@ export class RunQueue {
 
   /** A step may free a slot. The run that gets it must not inherit the context of that step. */
   #fill(lane: Lane): void {
-    if (lane.hasRoom && (lane.first !== null || lane.urgent.size > 0)) inBackground(() => this.#admit(lane));
+    if (lane.hasRoom && lane.tickets.size + lane.urgent.size > 0) inBackground(() => this.#admit(lane));
+    lane.places?.review();
   }
 
   #admit(lane: Lane): void {
     while (lane.hasRoom) {
       const [urgent] = lane.urgent;
-      const ticket = lane.first;
+      const ticket = lane.tickets.first;
       let run = urgent ?? null;
       if (run === null) {
-        if (ticket === null || this.#hasTooManyPinned(lane)) return;
-        lane.first = ticket.next;
-        if (lane.first === null) lane.last = null;
+        if (ticket === undefined || this.#hasTooManyPinned(lane)) return;
+        lane.tickets.removeFirst();
         run = ticket.owner?.redeem(ticket) ?? null;
       }
       if (run === null) continue;

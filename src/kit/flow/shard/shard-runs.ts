@@ -48,6 +48,9 @@ import { MAX_TIMERS } from '../run/waits/run-waits.ts';
 import type { StallWatch } from '../run/attempts/stall-watch.ts';
 import type { ResultLease } from '../record/result-lease.ts';
 import type { LaneKind, RunQueue, Ticket, TicketOwner } from '../run/run-queue.ts';
+import { PROBLEM_FLOW } from '../run/labels/problem-hook.ts';
+import { hasTraits } from '../run/labels/run-traits.ts';
+import type { QueueReader, TicketShard, UnreadTicket } from './queue-reader.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
 export interface ShardRunsOptions {
@@ -63,6 +66,7 @@ export interface ShardRunsOptions {
   readonly writes: WriteBatcher;
   readonly deliveries: Deliveries;
   readonly queue: RunQueue;
+  readonly queueReader: QueueReader;
   /** Reads the timers of the shards of this instance. */
   readonly timerReader: JointReader;
   /** Limits the runs that this instance reads at the same time. */
@@ -81,9 +85,7 @@ export interface ShardRunsOptions {
 type MakeWrite = (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>;
 
 /** A due run in the queue. It has few fields, since an instance may have 500,000 tickets. */
-interface RunTicket extends Ticket {
-  readonly flow: DeclaredFlow;
-  readonly id: string;
+interface RunTicket extends UnreadTicket {
   readonly kind: LaneKind;
   /** Time at which the run became due, in milliseconds since 1970. */
   readonly since: number;
@@ -130,7 +132,7 @@ const MAX_RESULTS = Math.floor(100_000 / SHARDS);
 const MAX_BACKLOGS = 16;
 const PAGE = 1000;
 
-export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
+export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard {
   readonly context: KitContext;
   readonly shard: Shard;
   readonly transaction: RunTransaction | null;
@@ -165,8 +167,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** Moments at which the last complete deliveries were asked for. */
   readonly #delivered: { ownShard: Moment | null; allShards: Moment | null } = { ownShard: null, allShards: null };
   readonly #alarms = new Map<Resident, { readonly due: number; readonly cancel: () => void }>();
-  /** Results that this owner has written, the oldest first: key → key of the whole input. */
-  readonly #results = new Map<string, string | null>();
+  /** Results that this owner has written, the oldest first: key → keys that go with it. */
+  readonly #results = new Map<string, readonly string[]>();
   /** Keys of runs that have left the memory during a step or undo, or were put back. */
   readonly #interrupted = new Set<string>();
   /** Keys of runs that have continued as new at this owner. */
@@ -308,6 +310,10 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return isNew && !this.#interrupted.has(key);
   }
 
+  get hasProblemHook(): boolean {
+    return this.#options.flows.has(PROBLEM_FLOW);
+  }
+
   isLoop(flow: string): boolean {
     return this.#options.flows.get(flow)?.isLoop === true;
   }
@@ -349,19 +355,21 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     result: FinishedRun,
     operations: readonly Operation[],
     wholeInput: WholeInput | null,
+    indexed: readonly string[],
   ): Promise<boolean> {
     const { resultLease } = this.#options;
     const { keys } = this.context;
     const key = keys.finished(run.flow.name, run.id);
     const value = JSON.stringify(result);
     const inputKey = wholeInput === null ? null : keys.wholeInput(run.flow.name, run.id);
-    const deleted = this.#addResult(key, inputKey);
+    const deleted = this.#addResult(key, inputKey === null ? indexed : [...indexed, inputKey]);
     const make = async (refusals: number): Promise<readonly Operation[]> => {
       const lease = await resultLease.id();
       // The first refusal frees the reserve. After the second, the results of other runs would have
       // to make room for the input, which only a restart needs.
       const input = inputKey === null || refusals >= 2 ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
-      return [put(key, value, { lease }), ...operations, ...deleted, ...input];
+      const index = indexed.map((each) => put(each, '', { lease }));
+      return [put(key, value, { lease }), ...operations, ...deleted, ...input, ...index];
     };
     return await this.#writeLast(run, make, operations);
   }
@@ -382,13 +390,13 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   /** Returns the operations that delete the oldest result, if the shard has too many now. */
-  #addResult(key: string, inputKey: string | null): readonly Operation[] {
+  #addResult(key: string, further: readonly string[]): readonly Operation[] {
     this.#results.delete(key);
-    this.#results.set(key, inputKey);
+    this.#results.set(key, further);
     if (this.#results.size <= MAX_RESULTS) return [];
-    const [oldest, oldestInput] = this.#results.entries().next().value!;
+    const [oldest, ofOldest] = this.#results.entries().next().value!;
     this.#results.delete(oldest);
-    return oldestInput === null ? [del(oldest)] : [del(oldest), del(oldestInput)];
+    return [oldest, ...ofOldest].map((each) => del(each));
   }
 
   /**
@@ -520,6 +528,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   idle(run: OwnedRun): void {
+    if (keepsPlace(run)) return;
     const { bytes, childBytes, entries, key, progress } = run.journal;
     if (this.#kept.get(key)?.progress === progress) return this.#options.queue.pin(run.resident);
     // The function has copies of its results.
@@ -530,6 +539,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   pin(run: OwnedRun): void {
+    if (keepsPlace(run)) return;
     // A run without attempts is idle if it has said so, until it moves.
     if (run.isAttempting || !this.#options.queue.isIdle(run.resident)) this.#options.queue.pin(run.resident);
   }
@@ -609,9 +619,24 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
     const since = this.context.environment.wallNow();
     const timers = before?.timers ?? timer ?? new Set<string>();
-    const ticket: RunTicket = { owner: this, next: null, flow, id, kind, since, timers };
+    const resident = hasTraits(flow) ? this.#runs.get(this.context.keys.run(flow.name, id)) : null;
+    const priority = resident?.priority ?? 0;
+    const ticket: RunTicket = { owner: this, next: null, priority, flow, id, kind, since, timers };
     this.#tickets.set(flow, tickets.set(id, ticket));
     this.#options.queue.add(flow, kind, ticket);
+    if (resident === undefined && this.isQueued(ticket)) this.#options.queueReader.add(this, ticket);
+  }
+
+  isQueued(ticket: UnreadTicket): boolean {
+    return this.#tickets.get(ticket.flow)?.get(ticket.id) === ticket;
+  }
+
+  rank(ticket: RunTicket, priority: number): void {
+    if (priority === ticket.priority || !this.isQueued(ticket)) return;
+    const ranked = { ...ticket, next: null, priority };
+    ticket.owner = null;
+    this.#tickets.get(ticket.flow)!.set(ticket.id, ranked);
+    this.#options.queue.add(ticket.flow, ticket.kind, ranked);
   }
 
   *#allTickets(): Iterable<RunTicket> {
@@ -732,4 +757,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
 
 function timersOf({ timers }: RunTicket): Set<string> {
   return typeof timers === 'string' ? new Set([timers]) : timers;
+}
+
+/** Otherwise the attempt would go on without a place, and exceed `concurrency.total`. */
+function keepsPlace(run: OwnedRun): boolean {
+  return run.flow.total !== undefined && run.hasBegunAttempt;
 }

@@ -48,6 +48,7 @@ import type {
   RunWrite,
   StoredMessage,
 } from './records.ts';
+import { LABELS_PART, type RunLabels } from './run-labels.ts';
 import type { ExportedRun } from './run-export.ts';
 import type { StoredError } from './stored-error.ts';
 
@@ -106,6 +107,7 @@ export class Journal {
   decisions: RunDecisions = {};
   /** Record of a child that has decided its end. See child-end.ts. */
   end: FinishedRun | null = null;
+  labels: RunLabels | null = null;
   /** Ids of the calls whose last child may have ended when the journal was read. */
   readonly signals = new Set<string>();
   /** Name of a call of `run.children` → outcomes that a replay needs. See `readOutcomes`. */
@@ -194,7 +196,7 @@ export class Journal {
     const decided = entries.find((entry) => entry.key === decisionsKey(key));
     if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
     journal.#takeMessages(entries, known);
-    for (const entry of entries) journal.#loadChildKey(entry.key.slice(key.length), entry.value);
+    for (const entry of entries) journal.#loadPart(entry.key.slice(key.length), entry.value);
     const stamp = entries.find((entry) => entry.key === key + STAMP_PART);
     journal.stamp = stamp === undefined ? null : parseStamp(stamp.value);
     const copied = entries.filter((entry) => isCopied(entry.key.slice(key.length)));
@@ -362,13 +364,7 @@ export class Journal {
     // A mismatch may replace a stop that still applies, so the barrier stays.
     const needsBarrier =
       (this.#hasStopBarrier && this.#record.stuck !== undefined) || needsStopBarrier(this.#record, this.entries);
-    if (needsBarrier && !this.#hasStopBarrier) {
-      this.#consumed.delete(barrier);
-      this.#unwritten.set(barrier, STOP_BARRIER_TEXT);
-    } else if (!needsBarrier && this.#hasStopBarrier) {
-      this.#unwritten.delete(barrier);
-      this.#consumed.add(barrier);
-    }
+    if (needsBarrier !== this.#hasStopBarrier) this.put([[barrier, needsBarrier ? STOP_BARRIER_TEXT : null]]);
     this.#hasStopBarrier = needsBarrier;
     this.#unwritten.set(this.key, JSON.stringify(this.#record));
   }
@@ -423,9 +419,17 @@ export class Journal {
     for (const [each, value] of [...puts, [key, entry]]) this.#unwritten.set(each, value);
   }
 
-  /** Writes keys of children with the next commit. */
-  put(values: ReadonlyMap<string, string>): void {
-    for (const [key, value] of values) this.#unwritten.set(key, value);
+  /** Writes further keys with the next commit, such as those of children. Null deletes a key. */
+  put(values: Iterable<readonly [key: string, value: string | null]>): void {
+    for (const [key, value] of values) {
+      if (value === null) {
+        this.#unwritten.delete(key);
+        this.#consumed.add(key);
+      } else {
+        this.#consumed.delete(key);
+        this.#unwritten.set(key, value);
+      }
+    }
   }
 
   /** Adds a key that another run has written to the copy of the next commit. */
@@ -730,7 +734,9 @@ export class Journal {
   }
 
   #copiedParts(puts: readonly (readonly [key: string, value: string])[]): Map<string, string> | null {
+    // The keys of the index, and those of a call of `onProblem`, lie elsewhere.
     const own = puts
+      .filter(([key]) => key.startsWith(this.key))
       .map(([key, value]) => [key.slice(this.key.length), value] as const)
       .filter(([part]) => isCopied(part));
     if (own.length === 0) return null;
@@ -773,9 +779,10 @@ export class Journal {
       (this.#writes ??= new Map()).set(name, { write, undoWrite, dueUndoHashes });
   }
 
-  #loadChildKey(part: string, value: string): void {
+  #loadPart(part: string, value: string): void {
     if (part === BARRIER_PART) this.#hasBarrier = true;
     else if (part === STOP_BARRIER_PART) this.#hasStopBarrier = true;
+    else if (part === LABELS_PART) this.labels = JSON.parse(value) as RunLabels;
     else if (part.startsWith(SIGNAL_PART)) this.signals.add(part.slice(SIGNAL_PART.length));
     else if (part === END_PART) {
       const end = JSON.parse(value) as FinishedRun;

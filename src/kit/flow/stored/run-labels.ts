@@ -42,7 +42,7 @@ export function checkTags(given: unknown): RunTags {
     if (typeof value !== 'string' && typeof value !== 'boolean' && !Number.isFinite(value))
       throw invalidOption(`the tag ${name}`, 'must be a string, a finite number or a boolean');
     if (name === '' || name.includes('=')) throw invalidOption('tags', 'need names that are not empty, and have no =');
-    const text = `${value as string}`;
+    const text = typeof value === 'string' ? value : JSON.stringify(value);
     checkPart(`the tag ${name}`, termOf(name, text));
     return [[name, text] as const];
   });
@@ -69,4 +69,26 @@ export function indexKeys(keys: ServiceKeys, { flow, id }: RunName, { at, tags =
   const terms = Object.entries(tags).map(([name, value]) => termOf(name, value));
   if (state !== undefined) terms.push(state);
   return terms.map((term) => `${termPrefix(keys, term)}${invertedTime(at)}/${joined(flow, id)}`);
+}
+
+/** Returns the writes that replace the labels of a run: key → value, or null for a deletion. */
+export function labelChanges(
+  keys: ServiceKeys,
+  name: RunName,
+  before: RunLabels | null,
+  after: RunLabels,
+): ReadonlyMap<string, string | null> {
+  const changes = new Map<string, string | null>();
+  const text = textOf(after);
+  if (text === (before && textOf(before))) return changes;
+  const [former, next] = [before === null ? [] : indexKeys(keys, name, before), indexKeys(keys, name, after)];
+  for (const key of former) if (!next.includes(key)) changes.set(key, null);
+  for (const key of next) if (!former.includes(key)) changes.set(key, '');
+  return changes.set(keys.run(name.flow, name.id) + LABELS_PART, text);
+}
+
+/** Null if the run needs no labels. */
+function textOf({ at, tags, state, progress, problem }: RunLabels): string | null {
+  const isEmpty = (tags ?? state ?? problem) === undefined && progress === undefined;
+  return isEmpty ? null : JSON.stringify({ at, tags, state, progress, problem });
 }

@@ -28,6 +28,7 @@ import { CallPromise } from './call-promise.ts';
 import { limitOf } from '../waits/wait-limit.ts';
 import { checkChildren, type ChildCall } from '../../children/child-call.ts';
 import { asJson } from '../../stored/records.ts';
+import { checkProgress } from '../labels/run-traits.ts';
 import { isStandard } from '../../../schema/event-schema.ts';
 import type {
   AsJson,
@@ -87,6 +88,7 @@ export interface CalledParts {
     /** Holds the run, because its function has misused this object. */
     foundMistake(error: unknown): void;
     report(error: unknown): void;
+    setProgress(value: unknown): void;
   };
   readonly calls: Pick<RunCalls, 'clock' | 'continueWith'>;
   readonly steps: Pick<RunSteps, 'perform'>;
@@ -327,6 +329,17 @@ export class RunHandle implements Run {
     if (currentStep() !== null) mistake(error);
     else this.#parts.run.foundMistake(error);
     return currentStep() === null;
+  }
+
+  report(progress: unknown): Promise<void> {
+    try {
+      this.#parts.run.setProgress(checkProgress(progress));
+      return Promise.resolve();
+    } catch (thrown) {
+      const error = thrown as Error;
+      // A step goes on, because its effect may be under way, and its end then holds the run.
+      return this.#isHeldFor(error) ? forever() : Promise.resolve();
+    }
   }
 
   now(): number {

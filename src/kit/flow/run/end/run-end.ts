@@ -14,6 +14,8 @@ import { nextRunId, originOf, runIdAfter } from '../../stored/run-id.ts';
 import { restoredError, storedError } from '../../stored/stored-error.ts';
 import type { JournalWriter } from '../journal/journal-writer.ts';
 import type { Journal } from '../../stored/journal.ts';
+import type { LabelKeeper } from '../labels/label-keeper.ts';
+import { PROBLEM_FLOW } from '../labels/problem-hook.ts';
 import type { Replay } from '../replay/replay.ts';
 import type { NextRound } from './next-round.ts';
 import { hasCaller } from './run-caller.ts';
@@ -33,6 +35,7 @@ export type RunOutcome = StoredValue | { readonly error: unknown };
 
 export interface EndingRun extends EndingChild {
   readonly journal: Journal;
+  readonly labels: LabelKeeper;
   readonly mayBeRestored: boolean;
   readonly replay: Pick<Replay, 'positions'>;
   now(): number;
@@ -77,6 +80,8 @@ export class RunEnd {
     const run = this.#run;
     const { record, key } = run.journal;
     const name = { flow: run.flow.name, id: run.id };
+    // A call of `onProblem` that has succeeded would only hide the runs of the user in lists.
+    if (name.flow === PROBLEM_FLOW && !('error' in outcome)) return await this.#erase([]).then(() => run.leave());
     const { parent } = record;
     const isAwaited =
       parent !== undefined ||
@@ -102,6 +107,7 @@ export class RunEnd {
         at: run.now(),
         unused,
         version,
+        labels: run.labels.ofEnd,
       }),
     };
     const { messageIds = [], ...finished } = decided;
@@ -133,7 +139,8 @@ export class RunEnd {
     const deletion = await deletionOfRun(this.#owner, journal);
     if (deletion === null) return run.leave();
     const timers = this.#waits.takeLastTimers().map((timer) => del(timer));
-    const operations = [...deletion, ...timers, ...cancelMarker(context, name, journal)];
+    const labels = run.labels.end(finished);
+    const operations = [...deletion, ...timers, ...cancelMarker(context, name, journal), ...labels.operations];
     const facts: RowFacts = {
       revision: row.revision,
       ...(row.origin !== finished.run && { origin: row.origin }),
@@ -142,7 +149,7 @@ export class RunEnd {
     };
     const stored = history === null || hasRow ? finished : { ...finished, row: facts };
     const commit = (mark: readonly Operation[]): Promise<boolean> =>
-      this.#owner.finish(run, stored, [...operations, ...mark], wholeInput);
+      this.#owner.finish(run, stored, [...operations, ...mark], wholeInput, labels.indexed);
     if (await ends.end(journal.stamp, commit)) {
       this.#dropCopy();
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
@@ -160,18 +167,24 @@ export class RunEnd {
     const { context, keptIds } = this.#owner;
     this.#owner.busy(run);
     const kept = await keptIds.keep(loop, run.journal.record.input);
-    await this.#writer.close();
-    if (run.hasLeft) return;
-    const deletion = await deletionOfRun(this.#owner, run.journal);
-    if (deletion === null) return run.leave();
-    const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
-    const commit = (mark: readonly Operation[]): Promise<boolean> =>
-      this.#owner.delete(run, [...operations, ...kept, ...mark]);
-    if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return run.leave();
-    this.#dropCopy();
+    if (!(await this.#erase(kept))) return run.leave();
     // Before a handoff, so that the next owner finds a run for each message.
     const starting = startForMessages(context, loop).then(() => keptIds.trim());
     await starting.finally(() => this.#owner.reload(run));
+  }
+
+  /** Deletes the run without a record. Resolves with false if the run or the shard has left. */
+  async #erase(further: readonly Operation[]): Promise<boolean> {
+    const run = this.#run;
+    await this.#writer.close();
+    const deletion = run.hasLeft ? null : await deletionOfRun(this.#owner, run.journal);
+    if (deletion === null) return false;
+    const timers = this.#waits.takeLastTimers().map((timer) => del(timer));
+    const operations = [...deletion, ...timers, ...run.labels.deletions([]), ...further];
+    const commit = (mark: readonly Operation[]): Promise<boolean> => this.#owner.delete(run, [...operations, ...mark]);
+    if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return false;
+    this.#dropCopy();
+    return true;
   }
 
   async continueAsNew({ state, input, flowVersion }: NextRound): Promise<void> {
@@ -201,7 +214,7 @@ export class RunEnd {
     const stamp = history === null ? [] : [journal.restamp(this.#owner.ends.now(), record)];
     const { key: guard } = this.#waits.guard;
     const timers = [...this.#waits.keepDue(), ...(guard === null ? [] : [del(guard)])];
-    const operations = [...journal.restart(record), ...stamp, ...timers];
+    const operations = [...journal.restart(record), ...stamp, ...timers, ...run.labels.nextRound(record.at)];
     // Deletes the results of the steps, so it makes room like an end.
     const isWritten = await this.#owner.write(operations, () => true);
     if (isWritten && history !== null) {

@@ -17,8 +17,8 @@ import type { Journal, Message } from '../../stored/journal.ts';
 import type { RunOwner } from '../run-types.ts';
 import type { MessageReader } from '../waits/message-reader.ts';
 
-/** Number of messages that one commit deletes. */
-export const MAX_DELETED = 50;
+/** Number of messages that one commit deletes. The last commit also has timers and labels. */
+export const MAX_DELETED = 25;
 /** Numbers of taken and of unread messages in `FinishedRun.messageIds`. Together about 6 KiB. */
 const MAX_TAKEN_IDS = 200;
 const MAX_UNREAD_IDS = 50;

@@ -3,19 +3,29 @@ import { MAX_TXN_OPERATIONS } from '../../../../api/client-limits.ts';
 import type { Operation } from '../../../../client/index.ts';
 import type { RunName } from '../../stored/records.ts';
 import type { Journal } from '../../stored/journal.ts';
+import type { LabelKeeper } from '../labels/label-keeper.ts';
 import type { RunOwner } from '../run-types.ts';
 
 export class JournalWriter {
   readonly #journal: Journal;
   readonly #name: RunName;
   readonly #owner: RunOwner;
+  readonly #labels: Pick<LabelKeeper, 'update'>;
   readonly #isEnding: () => boolean;
   readonly #onLoss: () => void;
   #last: Promise<boolean> = Promise.resolve(true);
   #isClosed = false;
 
   /** `isEnding`: see `RunOwner.write`. `onLoss` is called when the next owner has to continue. */
-  constructor(owner: RunOwner, name: RunName, journal: Journal, isEnding: () => boolean, onLoss: () => void) {
+  constructor(
+    owner: RunOwner,
+    name: RunName,
+    journal: Journal,
+    labels: Pick<LabelKeeper, 'update'>,
+    isEnding: () => boolean,
+    onLoss: () => void,
+  ) {
+    this.#labels = labels;
     this.#owner = owner;
     this.#name = name;
     this.#journal = journal;
@@ -28,6 +38,7 @@ export class JournalWriter {
    * run has ended.
    */
   async save(): Promise<boolean> {
+    this.#labels.update();
     // The commit that is under way may not contain the newest results.
     while (this.#journal.hasUnwritten) if (!(await this.write([]))) return false;
     return await this.#last;
@@ -59,6 +70,7 @@ export class JournalWriter {
     if (!(await before)) return false;
     const { ends, history, shard, stopping } = this.#owner;
     for (;;) {
+      this.#labels.update();
       const batch = this.#journal.write(history && ends.now());
       const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_TXN_OPERATIONS;
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;

@@ -75,6 +75,7 @@ export class DryRuns {
       withRoom: done,
       finish: done,
       delete: done,
+      hasProblemHook: false,
       isLoop: () => false,
       guardsOf: () => [],
       removeTimers: done,
@@ -208,6 +209,7 @@ class DrySteps {
         return run.acceptedAt;
       },
       now: () => run.now(),
+      report: (progress) => run.report(progress),
       step: step('step'),
       tx: step('tx'),
       child: (flow: Flow<unknown, unknown>, id: string, input: unknown, options?: ChildOptions) =>

@@ -3,11 +3,11 @@
  * as they are. An owner that knows the flow removes the reason, and continues them.
  */
 import { isTransient } from '../../../../base/retry.ts';
-import { modRevision, put } from '../../../../client/index.ts';
+import { modRevision } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
-import type { RunRecord } from '../../stored/records.ts';
-import { stopFields } from '../../stop/stored-stop.ts';
+import { Journal } from '../../stored/journal.ts';
+import { LabelKeeper } from '../labels/label-keeper.ts';
 import type { ActiveRun } from '../run-gauges.ts';
 import type { RunOwner } from '../run-types.ts';
 import { REPLAY_MS } from './replay.ts';
@@ -15,6 +15,13 @@ import { REPLAY_MS } from './replay.ts';
 interface UnknownRun extends ActiveRun {
   /** The record of the run has the reason. */
   isStuck: boolean;
+  readonly id: string;
+  /**
+   * Number of times that this owner has held the run. The first time may be part of a rolling
+   * deploy, so only the second calls `onProblem`, after the next scan of the timers.
+   */
+  holds: number;
+  isDue: boolean;
 }
 
 export class UnknownFlows {
@@ -37,8 +44,9 @@ export class UnknownFlows {
   add(flow: string, id: string, since: number): void {
     const { keys, environment } = this.#owner.context;
     const key = keys.run(flow, id);
-    const run = this.#runs.getOrInsert(key, { flow, progressAt: since, isStuck: false });
-    if (run.isStuck || this.#isDue) return;
+    const run = this.#runs.getOrInsert(key, { flow, id, progressAt: since, isStuck: false, holds: 0, isDue: true });
+    run.isDue = run.holds < 2;
+    if (!run.isDue || this.#isDue) return;
     this.#isDue = true;
     // The program may declare the flow just after its start.
     environment.after(REPLAY_MS, () => void this.#holdAll(), true);
@@ -50,7 +58,7 @@ export class UnknownFlows {
     try {
       for (const [key, run] of this.#runs) {
         if (stopping.aborted) return;
-        if (!run.isStuck) await this.#hold(key, run);
+        if (run.isDue) await this.#hold(key, run);
       }
     } catch (error) {
       const isExpected = stopping.aborted || (KvorumError.is(error) && isTransient(error));
@@ -63,18 +71,20 @@ export class UnknownFlows {
   async #hold(key: string, run: UnknownRun): Promise<void> {
     const { context, shard, stopping: signal } = this.#owner;
     const entry = await context.client.get(key, { signal });
-    if (entry === null || this.#flows.has(run.flow)) {
+    const { journal } = await Journal.read(context.client, key);
+    if (entry === null || journal === null || this.#flows.has(run.flow)) {
       this.#runs.delete(key);
       return;
     }
     const problem = `the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
-    const value = JSON.stringify({
-      ...(JSON.parse(entry.value) as RunRecord),
-      ...stopFields({ kind: 'mismatch', problem }),
-    } satisfies RunRecord);
+    journal.stop({ kind: 'mismatch', problem });
+    const labels = new LabelKeeper(this.#owner, { flow: run.flow, id: run.id }, journal, undefined);
+    labels.isQuiet = run.holds === 0;
+    labels.update();
+    const then = journal.write().operations;
     const guards = [ownedShard(shard), modRevision(key).is(entry.modRevision)];
-    run.isStuck =
-      value === entry.value ||
-      (await context.client.txn({ if: guards, then: [put(key, value)] }, { signal })).succeeded;
+    if (then.length > 0 && !(await context.client.txn({ if: guards, then }, { signal })).succeeded) return;
+    [run.isStuck, run.isDue] = [true, false];
+    run.holds++;
   }
 }
