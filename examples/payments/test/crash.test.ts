@@ -69,10 +69,7 @@ test('an order outlasts an outage of the provider of ten minutes', async (t) => 
   const { web, provider, place, reach, check } = await openWorld(cluster);
   provider.isDown = true;
   await place('pm_card_visa');
-  for (let i = 0; i < 20; i++) {
-    await cluster.skip('30s');
-    await cluster.advance('200ms');
-  }
+  await cluster.skip('10m');
   assert.ok(provider.refused > 10, 'the default number of attempts would have ended');
   provider.isDown = false;
   await reach('paid', 'waiting');
