@@ -51,7 +51,7 @@ async function build(): Promise<void> {
     preserveEntrySignatures: false,
     treeshake: {
       // Otherwise all that src/kit/browser-tools.ts exports would be in the main script.
-      moduleSideEffects: [{ test: /[\\/]src[\\/]kit[\\/]/u, sideEffects: false }],
+      moduleSideEffects: [{ test: /[\\/]src[\\/]/u, sideEffects: false }],
       // Drops the constant tables of shared modules that the console does not use.
       manualPureFunctions: ['Array.from', 'Map', 'Object.entries', 'Object.keys', 'Set', 'TextEncoder'],
     },

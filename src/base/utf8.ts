@@ -25,3 +25,6 @@ export function textOf(bytes: Uint8Array): string | null {
     return null;
   }
 }
+
+/** Content type of a value that is stored as text. */
+export const TEXT_TYPE = 'text/plain; charset=utf-8';

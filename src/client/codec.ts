@@ -1,5 +1,5 @@
 /** Codecs: how the client converts values to the bytes that nodes store, and back. */
-import { textOf, utf8 } from '../base/utf8.ts';
+import { TEXT_TYPE, textOf, utf8 } from '../base/utf8.ts';
 import { invalid, KvorumError, messageOf } from '../errors.ts';
 import type { Value } from './transport/api.ts';
 import { copied } from './bytes.ts';
@@ -28,7 +28,7 @@ export interface Codec<V, I = V> {
  * ERR_INVALID_ARGUMENT.
  */
 export const text: Codec<string> = {
-  contentType: 'text/plain; charset=utf-8',
+  contentType: TEXT_TYPE,
   encode(value) {
     if (typeof value !== 'string') throw invalid(`the codec text needs a string, not ${nameOf(value)}`);
     return value;

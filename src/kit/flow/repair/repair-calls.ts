@@ -6,13 +6,13 @@
 import { REAL_ENVIRONMENT, sleep, type ClientEnvironment } from '../../../base/environment.ts';
 import { shardOfKey } from '../../../base/key-hash.ts';
 import { randomId } from '../../../base/random-id.ts';
-import { text } from '../../../client/codec.ts';
+import { TEXT_TYPE } from '../../../base/utf8.ts';
 import { createRevision, missing, modRevision } from '../../../client/txn.ts';
 import type { DeleteOperation, Guard, PutOperation } from '../../../client/txn.ts';
 import { invalidOption, KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput, type RunReader, type ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../stored/records.ts';
+import { bytesOf, MAX_RUN_BYTES, RESERVED_BYTES, restartsOf, RUN_FORMAT, startFields } from '../stored/records.ts';
 import type { FinishedRun, RunRecord } from '../stored/records.ts';
 import { blockedStep, isKeylessStop } from '../stop/run-stop.ts';
 import { refusalKey, requestsKey, WITHOUT_EFFECT } from '../stored/repair-request.ts';
@@ -103,7 +103,7 @@ export async function repairIfExists(
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
   const { key, fields } = newRequest(run, repair, settings);
-  const input = 'input' in repair ? { input: asJson('input', repair.input) } : null;
+  const input = 'input' in repair ? { input: checkParsed('input', repair.input) } : null;
   const refuse = (refusal: RepairRefusal): KvorumError => refusalError(run, action, refusal);
   for (let i = 0; i < MAX_ATTEMPTS; i++) {
     // Before the description, so that the guard of the commit covers it.
@@ -210,7 +210,7 @@ export function refusalError(
   return new KvorumError(code, `cannot ${action} the run ${id} of ${flow}: ${message}`);
 }
 
-/** Validates the arguments, and copies them before the first `await`. */
+/** Validates the arguments before the first `await`. */
 function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note' | 'withoutEffect'> {
   if (repair.action === 'cancel')
     return repair.reason === undefined ? {} : { note: checkNote('reason', repair.reason) };
@@ -220,8 +220,25 @@ function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note
   const { step, note, result, withoutEffect = false } = repair;
   if (typeof withoutEffect !== 'boolean' || (withoutEffect && result !== undefined))
     throw invalidOption('withoutEffect', 'must be true or false, and excludes a result');
-  const fields = { step: checkPart('step', step), note: checkNote('note', note), result: asJson('result', result) };
+  const fields = {
+    step: checkPart('step', step),
+    note: checkNote('note', note),
+    result: checkParsed('result', result),
+  };
   return withoutEffect ? { ...fields, withoutEffect } : fields;
+}
+
+/**
+ * Checks a value that comes from `JSON.parse`, which reads `1e999` as Infinity. A service checks
+ * its values with `asJson` first: that function would add 1 kB to the console's script.
+ */
+function checkParsed(option: string, value: unknown): unknown {
+  const text = JSON.stringify([value], (_, each: unknown) => {
+    if (each === Infinity || each === -Infinity) throw invalidOption(option, 'has a number that is too large for JSON');
+    return each;
+  });
+  if (bytesOf(text) - 2 <= MAX_RUN_BYTES - RESERVED_BYTES) return value;
+  throw new KvorumError('ERR_TOO_LARGE', `${option} is larger than 1 MiB, the limit of a run`);
 }
 
 function checkNote(option: string, note: unknown): string {
@@ -297,5 +314,5 @@ export function putJson(key: string, value: RepairRequest | RunRecord): PutOpera
 
 /** The client's `put` and `del` would bring their check of options into the console's script. */
 function putText(key: string, value: string): PutOperation {
-  return { type: 'put', key, value, contentType: text.contentType };
+  return { type: 'put', key, value, contentType: TEXT_TYPE };
 }

@@ -2,7 +2,7 @@
 import { checkOptions, type OptionNames } from '../../options.ts';
 import type { KitContext } from '../../types.ts';
 import { clientsOf, repairAcceptedRun } from '../loops/queued-runs.ts';
-import type { RunName } from '../stored/records.ts';
+import { asJson, type RunName } from '../stored/records.ts';
 import type { RepairResult } from './repair-calls.ts';
 import type { Repair, RepairAction } from '../stored/repair-request.ts';
 
@@ -62,12 +62,14 @@ export async function repairOwnRun(
   context: KitContext,
   action: RepairAction,
   run: RunName,
-  options: RepairOptions & { readonly input?: unknown },
+  options: RepairOptions & { readonly input?: unknown; readonly result?: unknown },
 ): Promise<RepairResult> {
   checkOptions<RepairOptions>(action, options, OPTIONS[action]);
   const { service, environment } = context;
-  const { author = service, input, ...fields } = options;
-  // `repairRun` validates the fields.
-  const repair = { action, ...fields, ...(input !== undefined && { input }) } as Repair;
+  const { author = service, input, result, ...fields } = options;
+  // Before the first await: the caller may change its objects.
+  const values = { result: asJson('result', result), ...(input !== undefined && { input: asJson('input', input) }) };
+  // `repairRun` validates the other fields.
+  const repair = { action, ...fields, ...values } as Repair;
   return await repairAcceptedRun(clientsOf(context), { service, ...run }, repair, { author, environment });
 }

@@ -238,7 +238,7 @@ export const MAX_STEPS = 1000;
 /** Largest size of a run: input and results, as JSON. The cluster stores values of this size. */
 export const MAX_RUN_BYTES = 1024 * 1024;
 /** Space for the other fields of a record. */
-const RESERVED_BYTES = 16 * 1024;
+export const RESERVED_BYTES = 16 * 1024;
 
 /**
  * Returns the fields of a start that asks for this version, or for none. Unless `startVersion` is
