@@ -23,6 +23,7 @@ import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peer
 import { medians, ratios, ratioTable, table } from './report.ts';
 import type { Round } from './result.ts';
 import { ProcessSandbox } from './process-sandbox.ts';
+import { runPagesCommand } from './run-pages.ts';
 import { SCALE_VALUE_BYTES } from './scale.ts';
 import { shapeTable, summarizeShapes } from './shape-report.ts';
 import { planShapes, SHAPES, type ShapePlan } from './shape-table.ts';
@@ -171,6 +172,7 @@ Cases with options of their own (see hosts --help, and so on):
   with-lock  withLock in a Node.js service: alone, 32 callers, one name; beside etcd3 and Redlock
   orders     an order as one transaction, with and without contention; beside etcd3 and PostgreSQL
   light      CPU, latency and memory at 10 and 200 puts a second, on members without a warm-up
+  runs       a page of runs for one tag: in the library, the command line and the console
 
 Shapes:
   put-256, put-8k, put-128k, put-900k   puts of values of this size
@@ -202,6 +204,7 @@ Examples:
   .addCommand(everydayCommand('entities'))
   .addCommand(everydayCommand('orders'))
   .addCommand(everydayCommand('light'))
+  .addCommand(runPagesCommand())
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, scale, agents, shards, console, events, flows, links, snapshot, records, stages or access',

@@ -8,10 +8,11 @@ import type { CommandDeclaration } from '../command.ts';
 import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
 import type { KitCells } from '../kit/kit-cells.ts';
 import { checkFlowName, KIT_OPTIONS, nameOption, withKit } from '../kit/kit-client.ts';
-import { option, type Option, type Options, type Values } from '../parsing/options.ts';
+import { callOption, filterOf, filterOptions, isNarrowed } from '../kit/run-filters.ts';
+import type { Option, Options, Values } from '../parsing/options.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
-import { duration, flag, json, oneOf, text, type Parse } from '../parsing/parse.ts';
 import { confirm } from '../parsing/question.ts';
+import { flag, json, oneOf, text, type Parse } from '../parsing/parse.ts';
 
 const ARGS: readonly (readonly [string, string])[] = [
   ['<SERVICE>', 'name of the service'],
@@ -21,25 +22,19 @@ const ARGS: readonly (readonly [string, string])[] = [
 
 const SEVERAL = 'Several runs, in place of FLOW and ID:';
 const EXITS = 'Exit code 3 if there is no such run, 4 if its state does not allow this.';
-const YEAR_MS = 365 * 86_400_000;
-
-function callOption<T>(flags: string, description: string, parse: Parse<T>): Option<T | undefined> {
-  return option({ flags, description, parse, fallback: undefined, callOnly: true });
-}
 
 function filterOption<T>(flags: string, description: string, parse: Parse<T>): Option<T | undefined> {
   return { ...callOption(flags, description, parse), group: SEVERAL };
 }
 
 const OPEN_OPTIONS = {
-  flow: filterOption('--flow <name>', 'the runs of this flow', text),
+  ...filterOptions('started', SEVERAL),
   failed: filterOption('--failed', 'the runs with a step or undo that fails, and stuck runs', flag),
   state: filterOption(
     '--state <state>',
     'the runs in this state: running, waiting, held, stuck or undoing',
     oneOf('running', 'waiting', 'held', 'stuck', 'undoing'),
   ),
-  since: filterOption('--since <duration>', 'the runs that have started within this time', duration(1, YEAR_MS)),
   yes: filterOption('--yes', 'do not ask after the list', flag),
   ...KIT_OPTIONS,
 } satisfies Options;
@@ -50,7 +45,7 @@ const RESTART_OPTIONS = {
   ...OPEN_OPTIONS,
   failed: filterOption('--failed', 'the failed runs', flag),
   state: filterOption('--state <state>', 'the runs in this state: failed or cancelled', oneOf('failed', 'cancelled')),
-  since: filterOption('--since <duration>', 'the runs that have ended within this time', duration(1, YEAR_MS)),
+  ...filterOptions('ended', SEVERAL),
 } satisfies Options;
 
 const RETRY_OPTIONS = {
@@ -85,6 +80,7 @@ export const cancel: CommandDeclaration<typeof CANCEL_OPTIONS> = {
   examples: [
     ["kvorum kit cancel orders checkout 42 --reason 'customer has called'", ''],
     ['kvorum kit cancel orders --flow checkout --state held', ''],
+    ['kvorum kit cancel orders --tag customer=42', ''],
   ],
   notes: NOTES,
   run: ({ args, values, given }) => repair(args, values, given, { action: 'cancel', reason: values.reason }),
@@ -204,9 +200,9 @@ async function repair(
   what: Repair,
 ): Promise<ExitCode> {
   const [service = '', flow, id] = args;
-  const hasFilter = [values.flow, values.failed, values.state, values.since].some((each) => each !== undefined);
+  const hasFilter = isNarrowed(values) || (values.flow ?? values.failed) !== undefined;
   if (hasFilter ? flow !== undefined : id === undefined) {
-    throw new UsageError('give either FLOW and ID, or select runs with --flow, --failed, --state or --since');
+    throw new UsageError('give either FLOW and ID, or select runs with --flow, --tag, --failed, --state or --since');
   }
   return await withKit({ values, given }, { service }, (cells) =>
     flow === undefined || id === undefined
@@ -297,9 +293,8 @@ async function select(
   { action }: Repair,
 ): Promise<SelectedRun[]> {
   const { selectEndedRuns, selectOpenRuns } = await import('../../src/kit/tools.ts');
-  const now = Date.now();
-  const { flow, state, failed: isFailed = false, since, keyless: keylessStep } = values;
-  const filter = { flow, state, isFailed, keylessStep, since: since === undefined ? undefined : now - since };
+  const { state, failed: isFailed = false, keyless: keylessStep } = values;
+  const filter = { ...(await filterOf(values)), isFailed, keylessStep };
   if (action === 'restart') return await selectEndedRuns(client, service, filter);
   const runs = await selectOpenRuns(client, service, filter);
   const isPointless = (run: SelectedRun): boolean =>

@@ -2,30 +2,29 @@
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { checkFlowName, KIT_OPTIONS, nameOption, printList, warnIfNoInstance, withKit } from '../kit/kit-client.ts';
+import { callOption, filterOf, filterOptions, isNarrowed } from '../kit/run-filters.ts';
 import { option, type Options } from '../parsing/options.ts';
-import { showEndedRuns, showRuns, showVersions } from '../output/kit-output.ts';
+import { showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
 import { flag, integer, oneOf, text } from '../parsing/parse.ts';
 import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
 
+const FILTERS = 'Filters:';
+
 const RUNS_OPTIONS = {
-  flow: option({
-    flags: '--flow <name>',
-    description: 'show only the runs of this flow',
-    parse: text,
-    fallback: undefined,
-    callOnly: true,
-  }),
-  state: option({
-    flags: '--state <state>',
-    description:
-      'show only the runs in this state: running, waiting, held, stuck, undoing; finished, failed, cancelled',
-    parse: oneOf('running', 'waiting', 'held', 'stuck', 'undoing', 'finished', 'failed', 'cancelled'),
-    fallback: undefined,
-    callOnly: true,
-  }),
+  ...filterOptions('started', FILTERS),
+  state: {
+    ...callOption(
+      '--state <state>',
+      'the runs in this state: running, waiting, held, stuck, undoing; finished, failed, cancelled',
+      oneOf('running', 'waiting', 'held', 'stuck', 'undoing', 'finished', 'failed', 'cancelled'),
+    ),
+    group: FILTERS,
+  },
+  all: callOption('--all', 'show open and ended runs, the newest start first, in pages; implied by --tag', flag),
+  cursor: callOption('--cursor <cursor>', 'show the next page of --all', text),
   limit: option({
     flags: '--limit <n>',
     description: 'maximum number of runs to show, up to 1000 (default: 100)',
@@ -51,23 +50,26 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     'For these, REASON gives the cause. Some continue when it is removed, and others need an operator.\n' +
     'If a held run does not fit the code, see `kvorum kit continue`.\n' +
     'REASON also shows a step that has failed for more than 5 s. It is tried again.\n' +
-    'With --state finished, failed or cancelled: the runs that have ended within a day, the newest first.',
+    'With --state finished, failed or cancelled: the runs that have ended within a day, the newest first.\n' +
+    'With --tag or --all: open and ended runs together, as `service.runs` lists them without a database.',
   args: [SERVICE],
   options: RUNS_OPTIONS,
   examples: [
     ['kvorum kit runs orders', ''],
     ['kvorum kit runs orders --flow checkout', ''],
     ['kvorum kit runs orders --state failed', ''],
+    ['kvorum kit runs orders --tag customer=42', ''],
     ['kvorum kit runs orders --versions', ''],
   ],
   notes:
     'FOR is the time since the last step has ended, or since the wait has begun. DUE is the end of the wait.\n' +
     'The cluster has about 100,000 ended runs at most. Older ones are in the table kit_runs.\n' +
-    'With --state, the command reads all unfinished or all ended runs, 1,000 keys with each request.\n' +
-    'With -o json, hasMore tells whether there are more runs than --limit.',
+    '--tag uses an index. With other filters, the command reads all unfinished or all ended runs.\n' +
+    'With -o json, hasMore tells whether there are more runs than --limit. A page also has nextCursor.',
   run: async ({ args: [service = ''], values, given }) => {
     if (values.versions) {
-      if (values.state !== undefined) throw new UsageError('--versions counts all unfinished runs: leave out --state');
+      if (isNarrowed(values))
+        throw new UsageError('--versions counts all unfinished runs: leave out --state and all filters except --flow');
       const { countVersions } = await import('../../src/kit/tools.ts');
       // Needs all cells: a missing count would let a function go that runs still need.
       return await withKit({ values, given }, { service }, async (cells) => {
@@ -77,12 +79,26 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
         return EXIT.ok;
       });
     }
-    const { isFinal, listRuns, mostUrgentFirst } = await import('../../src/kit/tools.ts');
+    const tools = await import('../../src/kit/tools.ts');
+    const { isFinal, listRuns, mostUrgentFirst } = tools;
+    const { showEndedRuns, showPage, showRuns } = await import('../output/run-list-output.ts');
+    const filter = await filterOf(values);
+    const after = tools.positionOfCursor(values.cursor);
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
       const { flow, state, limit } = values;
+      if (values.all === true || (filter.tags ?? after) !== undefined) {
+        const pages = await cells.list((client) => tools.findRuns([client], service, { ...filter, limit, after }));
+        const all = tools.newestFirst(pages.flatMap((page) => page.runs));
+        const page = { runs: all.slice(0, limit), hasMore: all.length > limit || pages.some((each) => each.hasMore) };
+        const nextCursor = tools.cursorAfter(page);
+        if (all.length === 0) await checkFlowName(cells, service, flow);
+        const code = await printList({ values, given }, cells, { ...page, nextCursor }, showPage(page.runs));
+        if (nextCursor !== null) console.error(`there are more runs: add --cursor ${nextCursor}`);
+        return code;
+      }
       // The clock of this machine may be wrong, and a filter must not miss a run because of it.
-      const options = { flow, state, limit, now: state === undefined ? now : Infinity };
+      const options = { ...filter, limit, now: isNarrowed(values) ? Infinity : now };
       const lists = await cells.list(async (client) => ({ client, ...(await listRuns(client, service, options)) }));
       const all = mostUrgentFirst(lists.flatMap((list) => list.runs));
       const found = { runs: all.slice(0, limit), hasMore: all.length > limit || lists.some((list) => list.hasMore) };

@@ -1,5 +1,5 @@
-/** Topics, subscribers, parked events and runs as text. */
-import type { ParkedInfo, RunInfo, SubscriberInfo, VersionCount } from '../../src/kit/tools.ts';
+/** Topics, subscribers, parked events and versions of flows as text. */
+import type { ParkedInfo, SubscriberInfo, VersionCount } from '../../src/kit/tools.ts';
 import { printable, table } from './output.ts';
 
 export interface TopicRow {
@@ -56,71 +56,9 @@ export function showParked(parked: readonly ParkedInfo[]): string {
   );
 }
 
-/** `now`: milliseconds since 1970. */
-export function showRuns(runs: readonly RunInfo[], now: number): string {
-  return table(
-    ['FLOW', 'ID', 'STATE', 'AT', 'FOR', 'AGE', 'DUE', 'REASON'],
-    runs.map((run) => [
-      printable(run.flow),
-      printable(run.id),
-      run.state,
-      printable(placeOf(run)),
-      ...[run.placeSince, run.startedAt].map((time) => (time === null ? '-' : ageOf(now - time))),
-      run.due === null ? '-' : new Date(run.due).toISOString(),
-      printable(run.reason ?? '-'),
-    ]),
-  );
-}
-
-export function showEndedRuns(runs: readonly RunInfo[]): string {
-  return table(
-    ['FLOW', 'ID', 'STATE', 'ENDED', 'TOOK', 'LAST STEP', 'ERROR'],
-    runs.map(({ flow, id, state, startedAt, endedAt, lastStep, reason }) => [
-      printable(flow),
-      printable(id),
-      state,
-      endedAt === null ? '-' : new Date(endedAt).toISOString(),
-      endedAt === null || startedAt === null ? '-' : durationOf(endedAt - startedAt),
-      printable(lastStep ?? '-'),
-      printable(reason ?? '-'),
-    ]),
-  );
-}
-
 export function showVersions(counts: readonly VersionCount[]): string {
   return table(
     ['FLOW', 'VERSION', 'RUNS'],
     counts.map(({ flow, version, runs }) => [printable(flow), String(version), String(runs)]),
   );
-}
-
-function placeOf({ state, messages, lastStep, due }: RunInfo): string {
-  if (state !== 'waiting') return lastStep === null ? 'start' : `after ${lastStep}`;
-  if (messages.length > 0) return `wait for ${messages.join(', ')}`;
-  return due === null ? 'wait for children' : 'sleep';
-}
-
-/** Age in its largest unit, for example `3h`. */
-function ageOf(milliseconds: number): string {
-  const seconds = Math.max(0, Math.floor(milliseconds / 1000));
-  for (const [unit, factor] of [
-    ['d', 86_400],
-    ['h', 3600],
-    ['m', 60],
-  ] as const) {
-    if (seconds >= factor) return `${Math.floor(seconds / factor)}${unit}`;
-  }
-  return `${seconds}s`;
-}
-
-/** Duration in its largest unit, for example `1.5s`. */
-export function durationOf(ms: number): string {
-  const units = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1000],
-  ] as const;
-  const [unit, factor] = units.find(([, each]) => ms >= each) ?? ['ms', 1];
-  return `${Number((Math.max(0, ms) / factor).toFixed(1))}${unit}`;
 }

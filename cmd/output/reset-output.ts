@@ -9,6 +9,7 @@ const SERVICE_TABLES = [
   'kit_outbox',
   'kit_done',
   'kit_runs',
+  'kit_run_tags',
   'kit_journals',
   'kit_position',
   'kit_parked',

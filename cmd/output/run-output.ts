@@ -1,7 +1,7 @@
 /** One run of a flow as text. */
-import { awaitedBeforeEnd, childrenText, foldFields, settlementsOf } from '../../src/kit/tools.ts';
+import { awaitedBeforeEnd, childrenText, foldFields, settlementsOf, tagsText } from '../../src/kit/tools.ts';
 import type { RunDescription, RunError, RunRepair, StepDescription, UndoDescription } from '../../src/kit/tools.ts';
-import { durationOf } from './kit-output.ts';
+import { durationOf } from './run-list-output.ts';
 import { printable, table } from './output.ts';
 
 type Fact = readonly [name: string, text: string | null];
@@ -49,6 +49,8 @@ function factsOf(run: RunDescription): readonly Fact[] {
     ['state', run.state],
     ['reason', reason === error?.message ? null : reason],
     ['waits for', awaitedBeforeEnd(run)],
+    ['tags', tagsText(run)],
+    ['progress', run.progress === undefined ? null : JSON.stringify(run.progress)],
     ['started', run.startedAt === null ? null : timeOf(run.startedAt)],
     ['ended', run.endedAt === null ? null : timeOf(run.endedAt)],
     ['input', input === null ? null : jsonOf(input, run.isInputShortened)],

@@ -4,7 +4,7 @@
  * The command line has `tools.ts`.
  */
 export { cellOfKey } from './cells/cell-place.ts';
-export { childrenText } from './flow/record/children-text.ts';
+export { childrenText, progressText, tagsText } from './flow/record/run-texts.ts';
 export { awaitedBeforeEnd, settlementsOf } from './flow/record/undo-progress.ts';
 export { foldFields } from './flow/record/error-fields.ts';
 export { readRun } from './flow/record/read-run.ts';
@@ -18,6 +18,8 @@ export type {
 } from './flow/stored/run-description.ts';
 export { FINAL_STATES, isFinal, listRuns, OPEN_STATES, sleepName } from './flow/record/run-list.ts';
 export type { RunInfo, RunList } from './flow/record/run-list.ts';
+export { indexSource, readInfos, readPage } from './flow/record/run-pages.ts';
+export type { PageReader } from './flow/record/run-pages.ts';
 export type { SpanReader } from './flow/record/run-scan.ts';
 export { haltOf } from './flow/stop/stored-stop.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';

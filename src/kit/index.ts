@@ -26,6 +26,7 @@ export type {
   RunError,
   RunRepair,
   RunState,
+  RunSummary,
   RunTags,
   StepDescription,
   UndoDescription,
@@ -39,6 +40,7 @@ export type {
   RunStop,
   UnknownOutcomeStop,
 } from './flow/stop/run-stop.ts';
+export type { RunsOptions, RunsPage } from './flow/record/find-runs.ts';
 export { NonRetryableError } from './calls/non-retryable-error.ts';
 export { oneAtATime } from './flow/loops/one-at-a-time.ts';
 export type { OneAtATime } from './flow/loops/one-at-a-time.ts';

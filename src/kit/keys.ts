@@ -69,7 +69,7 @@ export const SERVICE_KINDS = {
   allResults: ['d/', 'byShard', IN_SHARD],
   allWholeInputs: ['input/', 'byShard', IN_SHARD],
   /** Runs by their tags and problems. See run-labels.ts. */
-  runIndex: ['x/', 'byName', /^[^/]+\/\d+\/[^/]+\/([^/]+)$/u],
+  runIndex: ['x/', 'byId', /^[^/]+\/\d+\/[^/]+\/([^/]+)$/u],
   /** Last ids of the keys of `oneAtATime` that have no loop. */
   allKeptIds: ['ids/', 'byShard', IN_SHARD],
   /** Parked events of all shards. */

@@ -52,6 +52,8 @@ export interface CellParts {
   readonly outbox: TransactionPart;
   readonly publisher: ClusterPublisher;
   readonly flows: Flows;
+  /** Null if the service keeps no runs in a database. */
+  readonly history: RunHistory | null;
   readonly keyTransactions: ServiceTransactions;
   readonly subscriptions: Subscriptions;
   readonly shards: ShardHost;
@@ -219,6 +221,7 @@ export class ServiceParts {
       outbox,
       publisher: new ClusterPublisher(context),
       flows,
+      history,
       keyTransactions: new ServiceTransactions(context, capacity),
       subscriptions,
       shards,

@@ -14,7 +14,7 @@ export type { Database } from './database/types.ts';
 export { countVersions, exportRuns } from './flow/record/inspection.ts';
 export type { VersionCount } from './flow/record/inspection.ts';
 export { readQueuedRun, repairAcceptedRun } from './flow/loops/queued-runs.ts';
-export { childrenText } from './flow/record/children-text.ts';
+export { childrenText, progressText, tagsText } from './flow/record/run-texts.ts';
 export { awaitedBeforeEnd, settlementsOf } from './flow/record/undo-progress.ts';
 export type { RunName } from './flow/stored/records.ts';
 export { foldFields } from './flow/record/error-fields.ts';
@@ -26,6 +26,9 @@ export type {
   StepDescription,
   UndoDescription,
 } from './flow/stored/run-description.ts';
+export { checkTagFilter, cursorAfter, findRuns, positionOfCursor } from './flow/record/find-runs.ts';
+export type { RunFilter } from './flow/record/run-filter.ts';
+export { newestFirst } from './flow/record/run-pages.ts';
 export { isFinal, listRuns, mostUrgentFirst } from './flow/record/run-list.ts';
 export type { RunInfo } from './flow/record/run-list.ts';
 export { repairParked, repairRun } from './flow/repair/repair-calls.ts';

@@ -1,7 +1,7 @@
 /** Tests the lists and counts of runs, which the console shares with `kvorum kit runs`. */
 import { expect, test } from 'vitest';
 
-import { showRuns } from '../../cmd/output/kit-output.ts';
+import { showRuns } from '../../cmd/output/run-list-output.ts';
 import { readProblems } from '../../console/state/flow-problems.ts';
 import { servicesOf } from '../../console/state/run-records.ts';
 import { readRuns, spanReaderOf } from '../../console/state/runs.ts';

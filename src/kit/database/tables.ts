@@ -135,6 +135,20 @@ export function kitTables(dialect: Database['dialect']): readonly Table[] {
       ],
     },
     {
+      // tag: NAME=VALUE. position: see run-pages.ts. It must sort by its bytes.
+      name: 'kit_run_tags',
+      isOptional: true,
+      statements: [
+        `create table if not exists kit_run_tags (
+  service text not null, tag text not null, position text${dialect === 'postgres' ? ' collate "C"' : ''} not null,
+  ended_at bigint not null, primary key (service, tag, position))`,
+        'create index if not exists kit_run_tags_ended_at on kit_run_tags (service, ended_at)',
+        // Here, since a start creates only the indexes of missing tables.
+        `create index if not exists kit_runs_failed on kit_runs (service, coalesce(started_at, 0))
+  where state = 'failed'`,
+      ],
+    },
+    {
       // part: key below that of the run. number: of its commit. See copies-table.ts.
       name: 'kit_journals',
       isOptional: true,

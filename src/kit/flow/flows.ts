@@ -290,6 +290,7 @@ export class Flows implements ServicePart {
   async start(version?: string): Promise<void> {
     this.#version = version;
     this.#isStarted = true;
+    if (this.#flows.values().some(({ tags }) => tags !== undefined)) await this.#history?.checkTagTable();
     const { client, keys } = this.#context;
     // Before the first shard: a timer that is written after the shard was read arrives here. Also
     // without flows, so that a run that another process starts is held with a reason.

@@ -4,7 +4,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
-import { SERVICE_KINDS, SHARDS, TOPIC_KINDS } from '../keys.ts';
+import { SERVICE_KINDS, shardOf, SHARDS, TOPIC_KINDS } from '../keys.ts';
 import { nameOfPart } from '../names/known-names.ts';
 import type { TopicPublisher, LastEvent } from '../topic/topic-list.ts';
 import { wantedEvents, withEvents, type HandlerHistory } from '../topic/versions/handler-history.ts';
@@ -39,6 +39,9 @@ const RULES = {
   byShard: (shard, folder) =>
     Number(shard) < SHARDS ? { kind: 'range', shard: Number(shard), range: folder + shard[0] } : null,
   singlyByShard: (shard) => ({ kind: 'one', cellIn: (count) => cellOfShard(Number(shard), count) }),
+  // For keys that end with the id of a run, and are too many for the memory.
+  byId: (id, folder) =>
+    nameOfPart(id) === null ? null : { kind: 'range', shard: shardOf(nameOfPart(id)!), range: folder },
   byName: (name) => byName(name),
   byNameFromAnyCell: (name) => byName(name, { isAnywhere: true }),
   byEvent: (_, folder) => ({ kind: 'outbox', range: folder }),

@@ -31,11 +31,14 @@ export async function copyToCells(
   const inCell = (index: number): KitContext | undefined => targets.find((target) => target.cell!.index === index);
   const byShard = (rest: string): KitContext | undefined =>
     targets.find((target) => hasShard(target.cell, Number.parseInt(rest, 10)));
+  const byLastPart = (rest: string): KitContext | undefined =>
+    inCell(cellOfKey(decodeURIComponent(rest.split('/').at(-1)!), cell!.count));
   // A proposal for a setting is below the key of the setting.
   await copyKeys(source, keys.settings, (rest) => (rest.includes('/') ? undefined : inCell(0)));
   await copyKeys(source, keys.deferredRows, () => (targets.length === cell!.count ? inCell(0) : undefined));
-  await copyKeys(source, keys.schedules, (rest) => inCell(cellOfKey(decodeURIComponent(rest), cell!.count)));
+  await copyKeys(source, keys.schedules, byLastPart);
   for (const prefix of [keys.allResults, keys.allWholeInputs]) await copyKeys(source, prefix, byShard, RESULT_TTL);
+  await copyKeys(source, keys.runIndex, byLastPart, RESULT_TTL);
   await copyKeys(source, keys.allKeptIds, byShard);
   for (const topic of topics) {
     for (const target of targets) await copyTopic(source, target, topic);

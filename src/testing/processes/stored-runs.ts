@@ -46,13 +46,15 @@ export class StoredRuns {
     return await Promise.all(lines);
   }
 
-  async list(options: ListOptions): Promise<{ entries: { key: string; value: string }[]; nextCursor: string | null }> {
-    const { entries, nextCursor } = await this.#node.list({ ...options, consistency: 'stale' });
+  async list(
+    options: ListOptions,
+  ): Promise<{ entries: { key: string; value: string }[]; count: number; nextCursor: string | null }> {
+    const { entries, count, nextCursor } = await this.#node.list({ ...options, consistency: 'stale' });
     const texts = entries.map((entry) => ({
       key: entry.key,
       value: 'value' in entry ? decoder.decode(entry.value) : '',
     }));
-    return { entries: texts, nextCursor };
+    return { entries: texts, count, nextCursor };
   }
 
   keys(options: ListOptions): ReturnType<StoredRuns['list']> {

@@ -1,10 +1,15 @@
 /** `kvorum cells move` on simulated clusters: services with open work move into a new set. */
 import { expect, onTestFinished, test } from 'vitest';
 
+import { seedCluster } from '../../../bench/stored-runs.ts';
 import { cellOfName } from '../../../src/client/cells/cell-hash.ts';
 import { put } from '../../../src/client/index.ts';
 import type { Client, ShardSpace } from '../../../src/client/index.ts';
+import { cellOfKey } from '../../../src/kit/cells/cell-place.ts';
+import { findRuns } from '../../../src/kit/flow/record/find-runs.ts';
+import { indexKeys } from '../../../src/kit/flow/stored/run-labels.ts';
 import { service } from '../../../src/kit/index.ts';
+import { ServiceKeys } from '../../../src/kit/keys.ts';
 import { survey } from '../../../src/kit/move/kit-copy.ts';
 import type { Names } from '../../../src/kit/move/named-copy.ts';
 import { moveSet } from '../../../src/kit/move/set-move.ts';
@@ -335,4 +340,34 @@ test('a move keeps no records of transact in memory', async () => {
     return await survey(client);
   });
   expect([[...ranges], others]).toEqual([[RECORDS.prefix], []]);
+});
+
+test('keys of the index of runs move page by page to the cells of their runs, with their leases', async () => {
+  const [shop, from, to] = await open(1, 2);
+  await shop.stop(await shop.start(from));
+  const runs = Array.from({ length: 1200 }, (_, i) => ({
+    flow: 'pay',
+    id: `é/${i}`,
+    startedAt: i,
+    tags: { seller: 'ann' },
+  }));
+  const [leased] = indexKeys(new ServiceKeys('orders'), runs[0]!, { at: 0, state: 'failed' });
+  await inCluster(shop, from[0]!, async (client) => {
+    await seedCluster(
+      client,
+      'orders',
+      runs.map((run) => ({ ...run, state: 'finished' })),
+    );
+    await client.put(leased!, '', { lease: await client.grantKeyLease(3_600_000) });
+    expect((await survey(client)).others.filter(([{ key }]) => key.includes('/x/'))).toEqual([]);
+  });
+  await shop.move(from, to);
+  const query = { tags: { seller: 'ann' }, limit: Infinity };
+  for (const [cell, index] of to.entries()) {
+    const own = runs.filter(({ id }) => cellOfKey(id, 2) === cell).map(({ id }) => id);
+    const found = await inCluster(shop, index, (client) => findRuns([client], 'orders', query));
+    expect(found.runs.map(({ id }) => id)).toEqual(own.toReversed());
+  }
+  const copy = await inCluster(shop, to[cellOfKey(runs[0]!.id, 2)]!, (client) => client.get(leased!));
+  expect(copy!.lease).not.toBeNull();
 });

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { showRuns } from '../../../cmd/output/kit-output.ts';
+import { showRuns } from '../../../cmd/output/run-list-output.ts';
 import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
 import type { RunInfo } from '../../../src/kit/flow/record/run-list.ts';
 import type { Service } from '../../../src/kit/index.ts';

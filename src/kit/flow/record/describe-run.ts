@@ -9,11 +9,14 @@ import { undoneStepsOf } from './undo-progress.ts';
 /** `name`: as the journal has it, with `encodeURIComponent`. */
 export type NamedEntry = readonly [name: string, entry: JournalEntry];
 
+type Labels = Pick<RunDescription, 'tags' | 'progress'>;
+
 export interface OpenRun {
   readonly record: RunRecord;
   readonly entries: readonly NamedEntry[];
   /** See `Journal.losses`. */
   readonly losses: number;
+  readonly labels?: Labels;
 }
 
 /** Number of lost owners in a row after which a run pauses. Fewer are mostly a coincidence. */
@@ -39,6 +42,7 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     state: stateOf(run),
     reason: reasonOf(run),
     ...(stop !== undefined && { stop }),
+    ...labelsOf(run.labels),
     input,
     isInputShortened: false,
     result: null,
@@ -68,6 +72,7 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     id,
     state: finalState(record),
     reason: null,
+    ...labelsOf(record),
     input,
     isInputShortened: record.isInputShortened === true,
     result,
@@ -96,6 +101,14 @@ export function lastingStepsOf({ error, lastingSteps, steps, omitted = 0 }: Fini
   return [...finished.map(([name]) => name), ...(steps === undefined || omitted > 0 ? [OTHER_STEPS] : [])];
 }
 
+/** Returns only the tags and the progress, as far as they are present. */
+export function labelsOf({
+  tags,
+  progress,
+}: { readonly [Field in keyof Labels]: Labels[Field] | undefined } = {}): Labels {
+  return { ...(tags !== undefined && { tags }), ...(progress !== undefined && { progress }) };
+}
+
 function parentOf({ parent }: RunRecord | FinishedRun): Pick<RunDescription, 'parent'> {
   return parent === undefined ? {} : { parent: { flow: parent.flow, id: parent.id } };
 }
@@ -105,10 +118,17 @@ export function describeChildren({
   flow,
   count,
   ids,
+  ended,
   succeeded,
   failed = 0,
 }: ChildrenDescription): ChildrenDescription {
-  return { flow, count, ids, ...(succeeded !== undefined && { succeeded, failed }) };
+  return {
+    flow,
+    count,
+    ids,
+    ...(ended !== undefined && { ended }),
+    ...(succeeded !== undefined && { succeeded, failed }),
+  };
 }
 
 export function finalState({ error, isCancelled }: FinishedRun): 'finished' | 'failed' | 'cancelled' {
@@ -154,6 +174,11 @@ function awaitedStep(entries: readonly NamedEntry[]): string {
 export function isOpenWait(entry: JournalEntry): boolean {
   const { type, order } = entry;
   return ((type === 'message' || type === 'sleep') && order === undefined) || hasOpenChildren(entry);
+}
+
+/** Whether the entry is an open call of several children. */
+export function hasOpenList(entry: JournalEntry): boolean {
+  return hasOpenChildren(entry) && entry.children!.count > 1;
 }
 
 function hasOpenChildren({ children }: JournalEntry): boolean {

@@ -8,7 +8,7 @@ import { DONE_RETENTION_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext } from '../../types.ts';
 import { dropEnded, selectCopies } from '../copies/copies-table.ts';
 import { isCopyOfRound } from '../stored/version-stamp.ts';
-import { deleteRuns, refusalOf, selectOldRows, type EndedRow } from './runs-table.ts';
+import { deleteOldTags, deleteRuns, refusalOf, selectOldRows, type EndedRow } from './runs-table.ts';
 
 export async function deleteOldRuns(
   { environment, service }: Pick<KitContext, 'environment' | 'service'>,
@@ -52,9 +52,12 @@ export async function deleteOldRuns(
     await deleteRuns(database, service, old, old.filter(mayRepeat));
     return rows.length;
   });
+  await inBatches(environment, signal, (limit) => deleteOldTags(database, service, now - keepMs, limit)).catch(
+    withoutTable,
+  );
 }
 
-/** The owners of runs report a missing kit_journals. */
+/** The owners of runs report a missing kit_journals. Only tags need kit_run_tags. */
 function withoutTable(error: unknown): readonly never[] {
   if (refusalOf(error) !== 'table') throw error;
   return [];

@@ -4,8 +4,9 @@ import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN, type ChildSlot } from '../stor
 import { parseEntry, type JournalEntry } from '../stored/journal-entry.ts';
 import type { FinishedRun, RunName, RunRecord, WholeInput } from '../stored/records.ts';
 import { actionOf, requestsKey } from '../stored/repair-request.ts';
-import { describeFinishedRun, describeOpenRun, type NamedEntry, type OpenRun } from './describe-run.ts';
+import { describeFinishedRun, describeOpenRun, hasOpenList, type NamedEntry, type OpenRun } from './describe-run.ts';
 import type { RunDescription } from '../stored/run-description.ts';
+import { LABELS_PART } from '../stored/run-labels.ts';
 
 interface StoredEntry {
   readonly key: string;
@@ -19,7 +20,7 @@ export interface RunReader {
     readonly prefix: string;
     readonly limit: number;
     readonly cursor?: string;
-  }): Promise<{ readonly entries: readonly StoredEntry[]; readonly nextCursor: string | null }>;
+  }): Promise<{ readonly entries: readonly StoredEntry[]; readonly count: number; readonly nextCursor: string | null }>;
 }
 
 export interface ServiceRun extends RunName {
@@ -82,11 +83,13 @@ async function readOpenRun(reader: RunReader, name: RunName, key: string): Promi
 
 /** An entry has the ids of its first children, but an operator looks for the open children. */
 async function withOpenChildren(reader: RunReader, key: string, entry: JournalEntry): Promise<JournalEntry> {
-  const { children } = entry;
-  if (children === undefined || children.count === 1 || children.succeeded !== undefined) return entry;
-  const slots = await reader.list({ prefix: new CallKeys(key, children.call).slots, limit: SHOWN_CHILDREN });
+  if (!hasOpenList(entry)) return entry;
+  const children = entry.children!;
+  const keys = new CallKeys(key, children.call);
+  const slots = await reader.list({ prefix: keys.slots, limit: SHOWN_CHILDREN });
+  const { count: ended } = await reader.list({ prefix: keys.outcomes, limit: 1 });
   const ids = slots.entries.map(({ value }) => (JSON.parse(value) as ChildSlot).id);
-  return { ...entry, children: { ...children, ids } };
+  return { ...entry, children: { ...children, ids, ended } } as JournalEntry;
 }
 
 /** `values`: of the keys of a run, by the rest behind the key of its record. */
@@ -94,5 +97,11 @@ export function openRunOf(values: ReadonlyMap<string, string>): OpenRun {
   const entries = [...values].flatMap(([part, value]): NamedEntry[] =>
     part.startsWith('s/') ? [[part.slice('s/'.length), parseEntry(value)]] : [],
   );
-  return { record: JSON.parse(values.get('')!) as RunRecord, entries, losses: Number(values.get('losses') ?? 0) };
+  const labels = JSON.parse(values.get(LABELS_PART) ?? '{}') as NonNullable<OpenRun['labels']>;
+  return {
+    labels,
+    record: JSON.parse(values.get('')!) as RunRecord,
+    entries,
+    losses: Number(values.get('losses') ?? 0),
+  };
 }

@@ -6,6 +6,7 @@
 import { restartsOf } from '../stored/records.ts';
 import type { JournalEntry } from '../stored/journal-entry.ts';
 import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord } from '../stored/records.ts';
+import { labelsOf } from './describe-run.ts';
 import { RESULT_MS } from './result-lease.ts';
 import { originOf } from '../stored/run-id.ts';
 import type { StepDescription } from '../stored/run-description.ts';
@@ -88,6 +89,7 @@ export function finishedRunOf(
     ...(error !== null && { error }),
     ...(run.state === 'cancelled' && { isCancelled: true }),
     ...(startedAt !== null && { started: startedAt }),
+    ...labelsOf(run),
     ...((input !== null || record.input === null) && { input }),
     ...(stored?.askedVersion !== undefined && { askedVersion: stored.askedVersion }),
     ...(run.isInputShortened && { isInputShortened: true }),

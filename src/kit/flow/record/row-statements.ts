@@ -23,8 +23,8 @@ export async function executeForRows(
   if (database.dialect === 'sqlite') {
     return await database.transaction(async (tx) => {
       let changed = 0;
-      for (const [index, [{ columns, text }, rows]] of statements.entries()) {
-        const one = text(`(select ${columns.map((_, i) => `$${i + 2} as c${i + 1}`).join(', ')})`);
+      for (const [index, [statement, rows]] of statements.entries()) {
+        const one = textForRow(statement);
         for (const row of rows) {
           const { rowCount } = await tx.query(one, [service, ...row]);
           if (isCounted && index === 0) changed += rowCount;
@@ -34,11 +34,19 @@ export async function executeForRows(
     });
   }
   const values: unknown[] = [service];
-  const texts = statements.map(([{ columns, text }, rows]) => {
-    const arrays = columns.map((type, i) => `$${values.push(rows.map((row) => row[i]))}::${type}[]`);
-    return text(`unnest(${arrays.join(', ')}) as r (${columns.map((_, i) => `c${i + 1}`).join(', ')})`);
-  });
+  const texts = statements.map(([statement, rows]) => textForRows(statement, rows, values));
   const others = texts.slice(1).map((text, index) => `s${index} as (${text})`);
   const { rowCount } = await sql.query(`${others.length === 0 ? '' : `with ${others.join(', ')} `}${texts[0]}`, values);
   return isCounted ? rowCount : 0;
+}
+
+/** Returns the statement for SQLite. Its parameters are the service and one row. */
+export function textForRow({ columns, text }: RowStatement): string {
+  return text(`(select ${columns.map((_, i) => `$${i + 2} as c${i + 1}`).join(', ')})`);
+}
+
+/** Returns the statement for PostgreSQL, and adds its parameters to `values`. */
+export function textForRows({ columns, text }: RowStatement, rows: readonly Row[], values: unknown[]): string {
+  const arrays = columns.map((type, i) => `$${values.push(rows.map((row) => row[i]))}::${type}[]`);
+  return text(`unnest(${arrays.join(', ')}) as r (${columns.map((_, i) => `c${i + 1}`).join(', ')})`);
 }

@@ -28,9 +28,13 @@ import { storedMessage } from '../stored/stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import { FinishedIds } from './finished-ids.ts';
 import { deleteOldRuns } from './old-runs.ts';
+import { rowSource, tagSource } from './row-search.ts';
+import type { RunFilter } from './run-filter.ts';
+import { infoOfEnded, type RunInfo } from './run-list.ts';
+import type { RunSource } from './run-pages.ts';
 import { recordedEnd, type StoredRun } from './recorded-end.ts';
 import type { RunDescription } from '../stored/run-description.ts';
-import { insertRuns, refusalOf, selectRows, selectRun, withLockTimeout } from './runs-table.ts';
+import { insertRuns, refusalOf, selectNewest, selectRows, selectRun, withLockTimeout } from './runs-table.ts';
 import type { EndedRow, RunRow } from './runs-table.ts';
 
 interface WaitingRow {
@@ -137,6 +141,34 @@ export class RunHistory implements ServicePart {
       if (refusalOf(error) !== 'table') throw error;
       this.#tableRefused(error);
       return null;
+    }
+  }
+
+  /** Suggests ended runs for a page: those with the tag `term`, or else those of the filter. */
+  source(filter: RunFilter, term: string | undefined): RunSource {
+    const { service } = this.#context;
+    const source =
+      term === undefined ? rowSource(this.#database, service, filter) : tagSource(this.#database, service, term);
+    return (after, count) =>
+      source(after, count).catch((error: unknown) => {
+        throw refusalOf(error) === 'table'
+          ? tableError(term === undefined ? 'kit_runs' : 'kit_run_tags', error)
+          : error;
+      });
+  }
+
+  async readInfos(names: readonly RunName[]): Promise<readonly RunInfo[]> {
+    return (await selectNewest(this.#database, this.#context.service, names)).map(infoOfEnded);
+  }
+
+  /** Rejects with ERR_CONFIG if the tags of runs could not be stored or deleted. */
+  async checkTagTable(): Promise<void> {
+    try {
+      await this.#database.query('insert into kit_run_tags select * from kit_run_tags where false');
+      await this.#database.query('update kit_run_tags set ended_at = 0 where false');
+      await this.#database.query('delete from kit_run_tags where false');
+    } catch (error) {
+      throw refusalOf(error) === 'table' ? tableError('kit_run_tags', error) : error;
     }
   }
 
@@ -357,10 +389,7 @@ export class RunHistory implements ServicePart {
   }
 
   #tableRefused(cause: unknown): void {
-    const message =
-      `cannot use the table kit_runs: ${storedMessage(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
-      'grant access to the table, or set the option keepRuns to 0';
-    this.#report('table', new KvorumError('ERR_CONFIG', message, { cause }));
+    this.#report('table', tableError('kit_runs', cause));
   }
 
   #report(kind: string, error: unknown, key?: string, table = 'kit_runs'): void {
@@ -369,6 +398,13 @@ export class RunHistory implements ServicePart {
     this.#reportedAt.set(kind, now);
     this.#context.report(error, { part: `table ${table}`, ...(key !== undefined && { key }) });
   }
+}
+
+function tableError(table: string, cause: unknown): KvorumError {
+  const message =
+    `cannot use the table ${table}: ${storedMessage(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
+    'grant access to the table, or set the option keepRuns to 0';
+  return new KvorumError('ERR_CONFIG', message, { cause });
 }
 
 function haveEndedBefore(rows: readonly EndedRow[], origin: string, at: number): boolean {

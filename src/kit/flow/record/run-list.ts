@@ -1,17 +1,19 @@
 /** Lists and counts the runs of a service, for the command line and the console. */
 import { messageOf } from '../../../errors.ts';
+import { inParallel } from '../../in-parallel.ts';
+import { ServiceKeys } from '../../keys.ts';
+import { CallKeys } from '../stored/child-keys.ts';
 import type { FinishedRun, RunName } from '../stored/records.ts';
-import type { RunStop } from '../stop/run-stop.ts';
 import { haltOf } from '../stop/stored-stop.ts';
 import { withInnermostCause } from '../../calls/error-text.ts';
-import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-run.ts';
+import { describeFinishedRun, hasOpenList, isOpenWait, labelsOf, reasonOf, stateOf } from './describe-run.ts';
 import type { NamedEntry, OpenRun } from './describe-run.ts';
 import { openRunOf } from './read-run.ts';
-import type { RunState } from '../stored/run-description.ts';
+import type { RunDescription, RunState, RunSummary } from '../stored/run-description.ts';
+import { matches, type RunFilter } from './run-filter.ts';
 import { RunScan, type ScannedRun, type SpanReader } from './run-scan.ts';
 
-export interface RunInfo extends RunName {
-  readonly state: RunState;
+export interface RunInfo extends RunSummary {
   /** Messages that the run waits for. */
   readonly messages: readonly string[];
   /** Step that finished last. Null if there is none. */
@@ -21,34 +23,20 @@ export interface RunInfo extends RunName {
    * waits began. Milliseconds since 1970. Null if it is not known.
    */
   readonly placeSince: number | null;
-  /** Time at which the run was started, in milliseconds since 1970. Null if it is not known. */
-  readonly startedAt: number | null;
-  /** Time of the end, in milliseconds since 1970. Null for an unfinished run. */
-  readonly endedAt: number | null;
   /** Time at which the next wait ends, in milliseconds since 1970. Null if no wait has a time. */
   readonly due: number | null;
-  /**
-   * Why the run is held or stuck, which of its steps or undos has failed for more than 5 s, or why
-   * the run has failed.
-   */
-  readonly reason: string | null;
-  /** See `RunDescription`. */
-  readonly stop?: RunStop;
+  /** Of a failed or cancelled run: see `RunDescription`. */
+  readonly lastingSteps?: readonly string[];
   /** With `withDetails`: names of the open sleeps that have one. */
   readonly sleeps?: readonly string[];
   /** With `withDetails`: the run has not begun, or its time is over and it has not continued. */
   readonly isQueued?: true;
 }
 
-export interface ListRunsOptions {
-  /** Only runs of this flow. */
-  readonly flow?: string | undefined;
-  /** Only runs whose id begins so. Needs `now: Infinity`. */
-  readonly idPrefix?: string | undefined;
+/** Without a `state`, all unfinished runs match. Filters other than `flow` need `now: Infinity`. */
+export interface ListRunsOptions extends RunFilter {
   /** Adds `sleeps` and `isQueued`, as of this time. */
   readonly withDetails?: { readonly now: number };
-  /** Only runs in this state. Default: all unfinished runs. */
-  readonly state?: RunState | undefined;
   /** Largest number of runs. */
   readonly limit: number;
   /**
@@ -78,6 +66,8 @@ export const FINAL_STATES = ['finished', 'failed', 'cancelled'] as const;
 const CLOCK_MARGIN_MS = 60_000;
 /** Time within which an owner with a free slot continues a due run. */
 const WAKE_MS = 2000;
+/** Ids of the open calls of a run with `children`. No list shows them. */
+const CALLS = new WeakMap<RunInfo, readonly string[]>();
 const EMPTY = {
   messages: [],
   lastStep: null,
@@ -99,9 +89,9 @@ export function isFinal(state: RunState | undefined): boolean {
 export async function listRuns(
   reader: SpanReader,
   service: string,
-  { flow, idPrefix = '', state, limit, now, maxKeys, withDetails }: ListRunsOptions,
+  { state, limit, now, maxKeys, withDetails, ...filter }: ListRunsOptions,
 ): Promise<RunList> {
-  const scan = new RunScan(reader, service, flow, maxKeys);
+  const scan = new RunScan(reader, service, filter.flow, maxKeys);
   const counts: Partial<Record<RunState, number>> = {};
   let runs: RunInfo[] = [];
   const keep = (run: RunInfo): void => {
@@ -110,7 +100,7 @@ export async function listRuns(
     if (runs.length > 2 * limit) runs = mostUrgentFirst(runs).slice(0, limit + 1);
   };
   const add = (run: RunInfo): void => {
-    if (!run.id.startsWith(idPrefix)) return;
+    if (!matches(run, filter)) return;
     counts[run.state] = (counts[run.state] ?? 0) + 1;
     keep(run);
   };
@@ -125,7 +115,9 @@ export async function listRuns(
       return runs.length <= limit;
     });
   }
-  return { runs: mostUrgentFirst(runs).slice(0, limit), hasMore: runs.length > limit, counts, uncounted };
+  const keys = new ServiceKeys(service);
+  const first = await inParallel(mostUrgentFirst(runs).slice(0, limit), (run) => withChildren(reader, keys, run));
+  return { runs: first, hasMore: runs.length > limit, counts, uncounted };
 }
 
 /**
@@ -142,11 +134,37 @@ function nameOf({ flow, id }: RunName): string {
   return JSON.stringify([flow, id]);
 }
 
-function openInfo({ flow, id, values }: ScannedRun, now: number | undefined): RunInfo {
+/** Counts the children that have ended, with one request for each open call. */
+export async function withChildren(reader: SpanReader, keys: ServiceKeys, run: RunInfo): Promise<RunInfo> {
+  let ended = 0;
+  for (const call of CALLS.get(run) ?? []) {
+    ended += await reader.count({ prefix: new CallKeys(keys.run(run.flow, run.id), call).outcomes });
+  }
+  return run.children === undefined ? run : { ...run, children: { ...run.children, ended } };
+}
+
+/** `children.ended` is 0 until `withChildren` counts it. */
+export function openInfo({ flow, id, values }: ScannedRun, now?: number): RunInfo {
   try {
     const run = openRunOf(values);
     const place = placeOf(run);
-    return { flow, id, ...place, ...(now !== undefined && detailsOf(run, place, now)) };
+    const calls = run.entries.flatMap(([, entry]) => (hasOpenList(entry) ? entry.children! : []));
+    const count = calls.reduce((sum, call) => sum + call.count, 0);
+    const details = now !== undefined && detailsOf(run, place, now);
+    const info = {
+      flow,
+      id,
+      ...place,
+      ...labelsOf(run.labels),
+      ...details,
+      ...(count > 0 && { children: { count, ended: 0 } }),
+    };
+    if (count > 0)
+      CALLS.set(
+        info,
+        calls.map(({ call }) => call),
+      );
+    return info;
   } catch (error) {
     return unreadable({ flow, id }, 'stuck', error);
   }
@@ -200,22 +218,29 @@ function lastStep(entries: readonly NamedEntry[]): NamedEntry | null {
   return steps.toSorted(([, a], [, b]) => (b.order ?? 0) - (a.order ?? 0))[0] ?? null;
 }
 
-function endedInfo(name: RunName, record: string): RunInfo {
+export function endedInfo(name: RunName, record: string): RunInfo {
   try {
-    const { state, startedAt, endedAt, error, steps } = describeFinishedRun(name, JSON.parse(record) as FinishedRun);
-    const last = steps.findLast((step) => (step.type === 'step' || step.type === 'tx') && step.state !== 'abandoned');
-    return {
-      ...name,
-      state,
-      ...EMPTY,
-      lastStep: last?.name ?? null,
-      startedAt,
-      endedAt,
-      reason: error === null ? null : withInnermostCause(error),
-    };
+    return infoOfEnded(describeFinishedRun(name, JSON.parse(record) as FinishedRun));
   } catch (error) {
     return unreadable(name, 'failed', error);
   }
+}
+
+export function infoOfEnded(run: RunDescription): RunInfo {
+  const { flow, id, state, startedAt, endedAt, error, steps, lastingSteps } = run;
+  const last = steps.findLast((step) => (step.type === 'step' || step.type === 'tx') && step.state !== 'abandoned');
+  return {
+    flow,
+    id,
+    state,
+    ...EMPTY,
+    lastStep: last?.name ?? null,
+    startedAt,
+    endedAt,
+    reason: error === null ? null : withInnermostCause(error),
+    ...labelsOf(run),
+    ...(lastingSteps && { lastingSteps }),
+  };
 }
 
 /** One damaged run must not hide the others. */

@@ -60,9 +60,9 @@ export class RunScan {
     this.#keysLeft = maxKeys;
   }
 
-  /** Visits the unfinished runs in the order of their keys. */
-  async open(visit: RunVisitor): Promise<void> {
-    await this.#runs(this.#keys.allRuns, visit);
+  /** Visits the unfinished runs in the order of their keys. `prefix` ends with a slash. */
+  async open(visit: RunVisitor, prefix = this.#keys.allRuns): Promise<void> {
+    await this.#runs(prefix, visit);
   }
 
   /**
@@ -83,9 +83,9 @@ export class RunScan {
   }
 
   /** Visits the records of the ended runs. */
-  async ended(visit: (run: RunName, record: string) => void): Promise<void> {
+  async ended(visit: (run: RunName, record: string) => void, within = this.#keys.allResults): Promise<void> {
     const prefix = this.#keys.allResults;
-    await this.#visit('list', prefix, (key, value) => {
+    await this.#visit('list', within, (key, value) => {
       const [shard = '', flow = '', id = ''] = key.slice(prefix.length).split('/');
       const skipTo = this.#nextOfFlow(`${prefix}${shard}`, flow);
       if (skipTo === null) visit({ flow: decoded(flow), id: decoded(id) }, value);
@@ -184,7 +184,7 @@ function behind(folder: string): string {
 }
 
 /** A part that the kit has not encoded stays as it is. */
-function decoded(part: string): string {
+export function decoded(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {

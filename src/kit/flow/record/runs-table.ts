@@ -1,12 +1,17 @@
-/** Table kit_runs: one row for each finished run of a service, and later its tombstone. */
+/**
+ * Table kit_runs: one row for each finished run of a service, and later its tombstone. The table
+ * kit_run_tags has a row for each tag of such a run.
+ */
 import { createHash } from 'node:crypto';
 
 import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
 import { doneKey, storedAmong } from '../../tx/done.ts';
 import type { CallingRun, FinishedRun, ParentLink, RunName, RunWrite } from '../stored/records.ts';
-import { describeFinishedRun } from './describe-run.ts';
-import { executeForRows, type RowStatement } from './row-statements.ts';
+import { termOf } from '../stored/run-labels.ts';
+import { positionOf } from './run-pages.ts';
+import { describeFinishedRun, labelsOf } from './describe-run.ts';
+import { executeForRows, textForRow, textForRows, type Row, type RowStatement } from './row-statements.ts';
 import type { RunDescription, RunState, StepDescription } from '../stored/run-description.ts';
 import { undoneStepsOf } from './undo-progress.ts';
 
@@ -85,6 +90,8 @@ type RowDetails = Partial<
     | 'lastingSteps'
     | 'repairs'
     | 'parent'
+    | 'tags'
+    | 'progress'
   >
 > & { readonly record?: RecordDetails };
 
@@ -118,6 +125,14 @@ const DELETE: RowStatement = {
   columns: ['text', 'text', 'bigint'],
   text: (rows) =>
     `delete from kit_runs where service = $1 and (flow, id, revision) in (select c1, c2, c3 from ${rows})`,
+};
+const INSERT_TAGS: RowStatement = {
+  columns: ['text', 'text', 'bigint'],
+  text: (
+    rows,
+  ) => `insert into kit_run_tags (service, tag, position, ended_at) select $1, c1, c2, c3 from ${rows} where true
+  on conflict (service, tag, position) do update set ended_at = excluded.ended_at
+  where kit_run_tags.ended_at < excluded.ended_at`,
 };
 const BURY: RowStatement = {
   columns: ['text', 'text', 'bigint'],
@@ -159,14 +174,39 @@ export async function insertRuns(
   // PostgreSQL refuses a statement that changes a row twice.
   const unique = new Map(rows.map((row) => [JSON.stringify([row.flow, row.id, row.revision]), row]));
   const values = [...unique.values()].map((row) => valuesOf(service, row));
+  const tags = tagRows([...unique.values()]);
   if (database.dialect === 'postgres') {
-    await withLockTimeout(database, lockTimeoutMs, (sql) => sql.query(insertText(values.length), values.flat()));
+    const all = values.flat();
+    const first = tags.length === 0 ? '' : `with tags as (${textForRows(INSERT_TAGS, tags, all)}) `;
+    await withLockTimeout(database, lockTimeoutMs, (sql) => sql.query(first + insertText(values.length), all));
     return;
   }
   // One prepared statement, and a commit that other transactions share.
   await database.transaction(async (sql) => {
     for (const each of values) await sql.query(INSERT_ONE, each);
+    for (const each of tags) await sql.query(textForRow(INSERT_TAGS), [withoutNul(service), ...each]);
   });
+}
+
+/** Returns the rows for kit_run_tags, each key once. */
+function tagRows(rows: readonly RunRow[]): readonly Row[] {
+  const all = rows.flatMap(({ flow, id, record: { tags = {}, started = null, at } }) =>
+    Object.entries(tags).map((tag) => [withoutNul(termOf(...tag)), positionOf({ flow, id, startedAt: started }), at]),
+  );
+  return [...new Map(all.map((row) => [`${row[1]} ${row[0]}`, row])).values()];
+}
+
+/**
+ * Deletes up to `limit` tags of runs that have ended before a time, and resolves with their number.
+ * It does not follow the rows of kit_runs, since an instance of 0.10.0 deletes those alone.
+ */
+export async function deleteOldTags(sql: Sql, service: string, before: number, limit: number): Promise<number> {
+  const { rowCount } = await sql.query(
+    `delete from kit_run_tags where service = $1 and (tag, position) in
+  (select tag, position from kit_run_tags where service = $1 and ended_at < $2 order by ended_at limit $3)`,
+    [withoutNul(service), before, limit],
+  );
+  return rowCount;
 }
 
 /** Returns the run of this id that has ended last. Null if it has no row. */
@@ -182,18 +222,40 @@ export async function selectRevisions(
   service: string,
   names: readonly RunName[],
 ): Promise<readonly (readonly [index: number, revision: number])[]> {
+  const rows = await selectOfIds<Pick<StoredRow, 'revision'>>(sql, dialect, service, names, 'revision');
+  return rows.map(({ place, revision }) => [Number(place), Number(revision)]);
+}
+
+/** Returns the run that has ended last for each of these ids, without input, result and steps. */
+export async function selectNewest(
+  database: Database,
+  service: string,
+  names: readonly RunName[],
+): Promise<RunDescription[]> {
+  const columns = 'revision, state, started_at, ended_at, error, details';
+  const rows = await selectOfIds<StoredRow>(database, database.dialect, service, names, columns, NEWEST);
+  const newest = new Map(rows.toReversed().map((row) => [Number(row.place), row]));
+  return Array.from(newest, ([index, row]) => endedRow(names[index]!, { ...row, steps: '[]' }).description);
+}
+
+/** Returns columns of each row that these ids have. `place`: index of its id in `names`. */
+async function selectOfIds<Columns>(
+  sql: Sql,
+  dialect: Database['dialect'],
+  service: string,
+  names: readonly RunName[],
+  columns: string,
+  order = '',
+): Promise<readonly (Columns & { readonly place: number | string })[]> {
   const wanted = JSON.stringify(names.map(({ flow, id }, index) => [withoutNul(flow), withoutNul(id), index]));
   const ofId = 'kit_runs where service = $1 and kit_runs.flow = (value->>0) and kit_runs.id = (value->>1)';
   // Both forms look each id up in the primary key, whatever the planner knows of the table.
   const from =
     dialect === 'postgres'
-      ? `json_array_elements($2::json), lateral (select revision from ${ofId} offset 0) as found`
+      ? `json_array_elements($2::json), lateral (select ${columns} from ${ofId} offset 0) as found`
       : `json_each($2) cross join ${ofId}`;
-  const { rows } = await sql.query<Record<'place' | 'revision', number | string>>(
-    `select value->>2 as place, revision from ${from}`,
-    [withoutNul(service), wanted],
-  );
-  return rows.map(({ place, revision }) => [Number(place), Number(revision)]);
+  const text = `select value->>2 as place, ${columns} from ${from} ${order}`;
+  return (await sql.query<Columns & { readonly place: number | string }>(text, [withoutNul(service), wanted])).rows;
 }
 
 /** Returns the rows and tombstones of an id, the run that has ended last first. */
@@ -388,6 +450,7 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     unusedSteps,
     repairs,
     record,
+    ...labelsOf(run),
     ...(run.unreadMessages !== undefined && { unreadMessages: run.unreadMessages }),
     ...(run.lastingSteps !== undefined && { lastingSteps: run.lastingSteps }),
     ...(run.parent !== undefined && { parent: run.parent }),
@@ -409,6 +472,6 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
 }
 
 /** PostgreSQL has no NUL in a text. The replacement is the symbol for it. */
-function withoutNul(text: string): string {
+export function withoutNul(text: string): string {
   return text.replaceAll('\0', '␀');
 }

@@ -42,6 +42,10 @@ export interface RunDescription<Output = unknown> {
    * Present if the run is held or stuck. Decide on these fields, since `reason` may be reworded.
    */
   readonly stop?: RunStop;
+  /** Present if the option `tags` of the flow has given the run any. */
+  readonly tags?: RunTags;
+  /** Last value of `run.report`. Absent if the run has reported none. */
+  readonly progress?: unknown;
   /** Null if the run has none. */
   readonly input: unknown;
   /** True: `input` is the beginning of the input's JSON text, followed by `…`. */
@@ -81,6 +85,17 @@ export interface RunDescription<Output = unknown> {
   readonly repairs: readonly RunRepair[];
   /** Repairs of an unfinished run that wait for its owner. Absent if there are none. */
   readonly requestedRepairs?: readonly RunRepair['action'][];
+}
+
+/** A run in a page of `service.runs`. `service.run` also has its input, steps and result. */
+export interface RunSummary extends Pick<
+  RunDescription,
+  'flow' | 'id' | 'state' | 'stop' | 'tags' | 'progress' | 'startedAt' | 'endedAt'
+> {
+  /** As in `RunDescription`. For a failed or cancelled run, the message of its error. */
+  readonly reason: string | null;
+  /** Present while the run waits in `run.children`: its children, and how many have ended. */
+  readonly children?: { readonly count: number; readonly ended: number };
 }
 
 /**
@@ -133,6 +148,8 @@ export interface ChildrenDescription {
    * failed children come first.
    */
   readonly ids: readonly string[];
+  /** Children that have ended, in any way. Present while a call of several children is open. */
+  readonly ended?: number;
   /**
    * `succeeded` and `failed` are present once the call has ended. Their sum can be below `count` if
    * the parent failed before it had started all children.

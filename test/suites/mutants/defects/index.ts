@@ -26,6 +26,7 @@ import { reads } from './reads.ts';
 import { renewals } from './renewals.ts';
 import { replica } from './replica.ts';
 import { replication } from './replication.ts';
+import { runLists } from './run-lists.ts';
 import { shards } from './shards.ts';
 import { skips } from './skips.ts';
 import { starts } from './starts.ts';
@@ -60,6 +61,7 @@ export const DEFECTS: readonly Defect[] = [
   ...transactions,
   ...kit,
   ...flows,
+  ...runLists,
   ...copies,
   ...lostWrites,
   ...clocks,
