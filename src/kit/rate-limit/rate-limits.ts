@@ -1,10 +1,12 @@
-/** Rate limits of a service, by name. */
-import { checkPart } from '../keys.ts';
+/** Rate limits that a service uses: its own, and those of other services. */
+import { checkPart, ServiceKeys } from '../keys.ts';
+import { checkOptions } from '../options.ts';
 import type { KitContext, ServicePart } from '../types.ts';
 import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
 
 export class RateLimits implements ServicePart {
   readonly #context: KitContext;
+  /** By their keys. */
   readonly #limits = new Map<string, RateLimit>();
 
   constructor(context: KitContext) {
@@ -12,13 +14,12 @@ export class RateLimits implements ServicePart {
   }
 
   get(name: string, options: RateLimitOptions): RateLimit {
-    const known = this.#limits.get(name);
-    if (known !== undefined) {
-      known.configure(options);
-      return known;
-    }
-    const limit = new RateLimit(this.#context, checkPart('name', name), options);
-    this.#limits.set(name, limit);
+    checkOptions('rateLimit', options, { limit: true, interval: true, service: true });
+    const { service } = options;
+    const keys = service === undefined ? this.#context.keys : new ServiceKeys(checkPart('service', service));
+    const key = keys.rateLimit(checkPart('name', name));
+    const limit = (this.#limits.get(key) ?? new RateLimit(this.#context, name, key)).configure(options);
+    this.#limits.set(key, limit);
     return limit;
   }
 

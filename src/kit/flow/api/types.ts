@@ -1,6 +1,7 @@
 /** Flows and their runs, as programs use them. `kvorum/kit` exports every type of this file. */
 import type { Duration, SchemaOutput, StandardSchema } from '../../../client/index.ts';
 import type { IsolationOptions } from '../../database/types.ts';
+import type { RateLimit } from '../../rate-limit/rate-limit.ts';
 import type { StartableFlow, Transaction } from '../../tx/types.ts';
 import type { AsJson } from './as-json.ts';
 import type { StepChanges } from './step-changes.ts';
@@ -292,6 +293,13 @@ export interface StepOptions<T = unknown> extends StepChanges {
    * that doubles from 200 ms. Default '1m'.
    */
   readonly maxPause?: Duration | undefined;
+  /**
+   * Each attempt, also of the undo, begins with a permit of this limit. The wait for the permit is
+   * no attempt, has no time limit, and does not count towards `timeout` or `retryFor`. The run
+   * keeps its place of `concurrency` meanwhile. A step that has only waited has had no effect, so a
+   * crash leaves no unknown outcome, and a cancel needs no undo. The step makes one more commit.
+   */
+  readonly rateLimit?: RateLimit | undefined;
   /**
    * Time after which the step gives up: its next failure reaches the flow. The time in which no
    * instance has the run does not count. Default: only `attempts` ends the retries.

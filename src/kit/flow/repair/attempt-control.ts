@@ -1,6 +1,6 @@
 /**
- * AttemptControl makes the attempts of one step or undo wait: for their back-off, and for a slot
- * of their run. A repair can hasten or end them.
+ * AttemptControl makes the attempts of one step or undo wait: for their back-off, for a slot of
+ * their run, and for a permit. A repair can hasten or end them.
  */
 import type { Shard } from '../../../client/index.ts';
 import type { AttemptCalls } from '../../calls/attempt-calls.ts';
@@ -70,6 +70,8 @@ export class AttemptControl implements StepScope {
   /** The attempt that is under way has lasted for a minute. */
   isHanging = false;
   backOff: OpenBackOff | null = null;
+  /** Called before the journal gets the failure of the run, which `end` follows. */
+  beforeFailure: (() => void) | null = null;
   /** Of all these attempts. Null if they have written nothing. */
   write: StepWrite | null = null;
   #isRetryForbidden = false;
@@ -87,6 +89,8 @@ export class AttemptControl implements StepScope {
   #skipsPause = false;
   /** From the start of a pause until the run has a slot again. */
   #isPausing = false;
+  /** From the start of a wait for a permit until the next attempt or pause. */
+  #permitWait: AbortController | null = null;
   #hasYielded = false;
   /** Calls of the kit for which the present attempt waits. Null before the first. */
   #awaited: Set<unknown> | null = null;
@@ -189,6 +193,8 @@ export class AttemptControl implements StepScope {
   }
 
   get activity(): Activity {
+    // Without its slot, the whole queue of runs would move into the queue of the rate limit.
+    if (this.#permitWait !== null && !this.#run.isFailing) return 'working';
     if (this.#isPausing && !this.isEnded) return 'pausing';
     return this.#hasYielded || (this.#awaited?.size ?? 0) > 0 ? 'waiting' : 'working';
   }
@@ -222,9 +228,20 @@ export class AttemptControl implements StepScope {
     this.#slotWait = null;
   }
 
+  /** Calls `wait` with a signal that aborts if no attempt may follow. A retry does not end it. */
+  waitForPermit<T>(wait: (signal: AbortSignal) => Promise<T>, stop: AbortSignal): Promise<T> {
+    this.attemptEnded();
+    this.backOff = null;
+    this.#isPausing = true;
+    this.#permitWait = new AbortController();
+    if (this.#run.isFailing) this.#run.check();
+    return wait(AbortSignal.any([stop, this.#permitWait.signal]));
+  }
+
   /** The run has left the memory. */
   leave(): void {
     this.#wake?.();
+    this.#permitWait?.abort();
     this.endWaitForSlot();
   }
 
@@ -233,6 +250,7 @@ export class AttemptControl implements StepScope {
     this.hadChild = this.#run.journal.entries.get(this.name)?.hasChild === true;
     this.#attemptAt = this.#environment.now();
     this.#isPausing = false;
+    this.#permitWait = null;
     this.backOff = null;
   }
 
@@ -240,6 +258,7 @@ export class AttemptControl implements StepScope {
   attemptEnded(): void {
     this.#attemptAt = null;
     this.#awaited = null;
+    this.#permitWait = null;
     this.#hasYielded = false;
     this.isHanging = false;
   }
@@ -292,13 +311,14 @@ export class AttemptControl implements StepScope {
     this.#isPermitted ||= isPermitted && !this.hasBegun;
     this.#skipsPause = this.#wake === null && !this.#isPausing;
     // Like a first attempt, the next one does not wait behind the queued runs.
-    this.#isPausing = false;
+    this.#isPausing = this.#permitWait !== null;
     this.#wake?.();
     this.endWaitForSlot();
   }
 
   end(): void {
     this.isEnded = true;
+    this.#permitWait?.abort();
     this.#wake?.();
     this.endWaitForSlot();
   }

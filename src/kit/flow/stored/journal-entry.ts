@@ -133,7 +133,10 @@ interface StepFields extends EffectFields, Evidence {
   /** Time for which an open step with `retryFor` has been tried, in milliseconds. */
   readonly triedMs?: number;
   readonly backOff?: StoredBackOff;
-  /** The owner has left the open step between two attempts, so the entry has all its evidence. */
+  /**
+   * No attempt of the open step is under way, so the entry has all its evidence. Without `at`, the
+   * step has had no attempt.
+   */
   readonly isPaused?: true;
   /**
    * Without `order`: the run is shown as stuck, because the outcome of the step is unknown. With

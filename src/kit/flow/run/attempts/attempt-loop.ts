@@ -25,6 +25,7 @@ import { restoredError, storedMessage } from '../../stored/stored-error.ts';
 import { isForeignEntity } from '../calls/call-results.ts';
 import { isOwned } from '../is-owned.ts';
 import type { DeclaredStep, OwnedRun, RunOwner } from '../run-types.ts';
+import { AttemptPermits } from './attempt-permits.ts';
 import { withTimeout } from './attempt-timeout.ts';
 import type { AttemptOptions, FailedAttempt, StepOutcome } from './attempt-types.ts';
 import { verdictOn, type Verdict } from './attempt-verdict.ts';
@@ -54,7 +55,7 @@ const MAX_SUCCESSES = 10;
 
 export interface LoopParts {
   readonly owner: Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'overruns'>;
-  readonly run: Pick<OwnedRun, 'flow' | 'id' | 'journal'> & {
+  readonly run: Pick<OwnedRun, 'flow' | 'id' | 'journal' | 'resident'> & {
     /** The function of the flow has read `run.signal`, and may have given it to the step. */
     readonly isSignalUsed: boolean;
     save(): Promise<boolean>;
@@ -72,6 +73,8 @@ export class AttemptLoop {
   readonly #calls: StepCalls;
   readonly #backoff: Backoff;
   readonly #wait: Backoff;
+  /** Undefined without the option `rateLimit`. */
+  readonly #permits: AttemptPermits | undefined;
   /**
    * Read once, because each read of `shard.signal` checks the lease. After a step that has blocked
    * the event loop, that would abort the signal, and the step would seem to have been cut short.
@@ -86,7 +89,7 @@ export class AttemptLoop {
 
   constructor(parts: LoopParts, work: DeclaredStep['work'], options: AttemptOptions) {
     const { environment } = parts.owner.context;
-    const { guard, limits: { maxPauseMs = BACKOFF.maxMs } = {} } = options;
+    const { guard, limits: { maxPauseMs = BACKOFF.maxMs, rateLimit } = {} } = options;
     this.#parts = parts;
     this.#work = work;
     this.#options = options;
@@ -100,6 +103,7 @@ export class AttemptLoop {
     };
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
     this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
+    this.#permits = rateLimit && new AttemptPermits(parts, rateLimit, options.storeStart);
     this.#mayHaveTakenEffect = guard?.evidence.hasLostResponse === true;
   }
 
@@ -120,6 +124,7 @@ export class AttemptLoop {
       if (obstacle === 'left') return null;
       // A crash must not leave the request of a retry, which would permit a further attempt.
       if (obstacle === 'permission' && !(await this.#parts.run.save())) return null;
+      if (obstacle === 'rate limit' && !(await this.#permits!.prepare())) return null;
       if (obstacle === 'operator') await this.#waitForOperator();
       else if (obstacle === 'overrun') await this.#waitForOverrun();
       else if (obstacle === 'slot' && !(await control.waitForSlot(stopping))) break;
@@ -155,7 +160,8 @@ export class AttemptLoop {
     failures.storeTime();
     // The next owner must not repeat an attempt that has failed while this one was stopping.
     if (guard?.isBlocked === true && this.#lastFailure !== null && !control.hasLeft) this.#showObstacle();
-    if (this.#isIdle) this.#options.onPause?.();
+    if (this.#permits?.isUnattempted === true) this.#permits.takeBackStart();
+    else if (this.#isIdle) this.#options.onPause?.();
     return null;
   }
 
@@ -166,8 +172,8 @@ export class AttemptLoop {
 
   // Before an attempt
 
-  /** Returns what the next attempt has to wait for. Takes the run's slot if there is nothing. */
-  #obstacle(): 'left' | 'permission' | 'operator' | 'overrun' | 'slot' | null {
+  /** Returns what the next attempt has to wait for. If nothing, takes its slot and its permit. */
+  #obstacle(): 'left' | 'permission' | 'operator' | 'overrun' | 'slot' | 'rate limit' | null {
     const { control, key, owner } = this.#parts;
     const { guard, purpose } = this.#options;
     if (control.takePermission() && guard?.isBlocked === true) {
@@ -178,7 +184,8 @@ export class AttemptLoop {
     // A function that has timed out could take effect after this repetition, and after the undo.
     if (purpose === 'repetition' && guard !== undefined && owner.overruns.has(key) && !control.hasLeft)
       return 'overrun';
-    return control.tryTakeSlot() ? null : 'slot';
+    if (!control.tryTakeSlot()) return 'slot';
+    return this.#permits?.use() === false ? 'rate limit' : null;
   }
 
   #waitForOperator(): Promise<void> {
@@ -366,7 +373,8 @@ export class AttemptLoop {
   #endByRepair(): StepOutcome {
     const stored = this.#options.progress?.error;
     const error = stored === undefined ? new Error('a repair has ended the attempts') : restoredError(stored);
-    return { error, ...this.#lastFailure, isKnown: this.#isFailureKnown };
+    const isUnattempted = this.#permits?.isUnattempted === true;
+    return { error, ...this.#lastFailure, isKnown: this.#isFailureKnown, isUnattempted };
   }
 
   #isAborted({ isSignalRead, wasAborted }: AttemptCalls): boolean {

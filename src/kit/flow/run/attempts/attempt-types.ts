@@ -1,5 +1,6 @@
 /** Options and outcomes of the attempts of a step or undo. */
 import type { StepWrite } from '../../../calls/step-scope.ts';
+import type { RateLimit } from '../../../rate-limit/rate-limit.ts';
 import type { StepEntry } from '../../stored/journal-entry.ts';
 import type { StoredValue } from '../../stored/records.ts';
 import type { StoredError } from '../../stored/stored-error.ts';
@@ -26,16 +27,22 @@ export interface AttemptOptions {
   readonly storeFailure: ((failure: StepFailure) => void) | null;
   /** The run leaves this owner or its memory while no attempt is under way. */
   readonly onPause?: () => void;
+  /**
+   * Present if the attempts need permits, and the journal says that none of them has begun. Puts
+   * into the journal whether the first attempt begins.
+   */
+  readonly storeStart?: ((begins: boolean) => void) | undefined;
   readonly onFailure?: (failure: FailedAttempt) => void;
   /** Gets the idempotency key of an attempt that has timed out. */
   readonly onTimeout?: (key: string, error: Error) => void;
 }
 
-/** Options `timeout`, `maxPause` and `retryFor` of a step. */
+/** Options `timeout`, `maxPause`, `retryFor` and `rateLimit` of a step. */
 export interface AttemptLimits {
   readonly timeoutMs: number | undefined;
   readonly maxPauseMs: number | undefined;
   readonly retryForMs: number | undefined;
+  readonly rateLimit?: RateLimit | undefined;
 }
 
 /** Pause between two attempts that a later load of the run could continue. */
@@ -78,6 +85,8 @@ export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: u
   readonly isKnown: boolean;
   /** The attempts are used up, and the step was not refused. */
   readonly isExhausted?: boolean;
+  /** The step has only waited for its first permit, so there is nothing to undo. */
+  readonly isUnattempted?: boolean;
   readonly hasUsedKey?: boolean;
   /** The loss of the shard may have cut the work short. */
   readonly isAborted?: boolean;

@@ -111,7 +111,7 @@ export class RunAttempts {
       this.#useKept(control, kept);
       return control.settle === null ? kept : await run.repairs.settled(control, kept, key);
     }
-    const followsLoss = run.isTakenOver && !run.resident.wasEvicted;
+    const followsLoss = run.isTakenOver && !run.resident.wasEvicted && options.storeStart === undefined;
     if (followsLoss && !(await (this.#mayRepeat ??= pauseAfterLosses(owner, run, control)))) return null;
     if (run.hasLeft) return null;
     this.#running++;

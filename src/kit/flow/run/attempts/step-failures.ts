@@ -26,7 +26,7 @@ export class StepFailures {
   readonly #options: AttemptOptions;
   readonly #observed: ObservedStep;
   /** The stored time of `retryFor` includes the earlier pause, so the clock starts after it. */
-  readonly #beganAt: number;
+  #beganAt: number;
   #last: FailedAttempt | null = null;
   #storedWrite: number | undefined;
   #storedKeyless = 0;
@@ -56,6 +56,11 @@ export class StepFailures {
   /** Time for which the step has been tried, also by earlier owners. */
   get triedMs(): number {
     return (this.#options.progress?.triedMs ?? 0) + this.#owner.context.environment.now() - this.#beganAt;
+  }
+
+  /** A wait for a permit does not count towards `retryFor`. */
+  waited(ms: number): void {
+    this.#beganAt += ms;
   }
 
   add(failure: FailedAttempt): void {

@@ -12,6 +12,7 @@ import { checkIsolation } from '../../../database/open-transaction.ts';
 import { nameOfFlow, versionOfFlow } from '../../../flow-name.ts';
 import { checkPart } from '../../../keys.ts';
 import { checkOptions, type OptionNames } from '../../../options.ts';
+import { RateLimit } from '../../../rate-limit/rate-limit.ts';
 import type { Transaction } from '../../../tx/types.ts';
 import { RunInvariantError } from '../run-invariants.ts';
 import type { DeclaredStep, WaitCall, WaitRequest } from '../run-types.ts';
@@ -68,6 +69,7 @@ const STEP_OPTIONS: OptionNames<StepOptions> = {
   maxPause: true,
   retryFor: true,
   undoRetryFor: true,
+  rateLimit: true,
 };
 const CHILD_OPTIONS: OptionNames<Omit<ChildOptions, 'was'>> = { added: true, undo: true, undoRetryFor: true };
 const CHILDREN_OPTIONS: OptionNames<ChildOptions> = { ...CHILD_OPTIONS, was: true };
@@ -384,13 +386,16 @@ function identityOf(type: 'wait' | 'sleep', { name, was, added }: SleepOptions):
 function retriesOf(
   name: string,
   effect: RepeatRules['effect'],
-  { attempts, timeout, maxPause, retryFor }: Pick<StepOptions, 'attempts' | 'timeout' | 'maxPause' | 'retryFor'>,
+  { attempts, timeout, maxPause, retryFor, rateLimit }: Omit<StepOptions, 'undo'>,
 ): Pick<DeclaredStep, 'rules' | 'limits'> {
   if (attempts !== undefined && !(attempts >= 1))
     throw invalidOption('attempts', `of the step ${name} must be at least 1`);
+  if (rateLimit !== undefined && !(rateLimit instanceof RateLimit))
+    throw invalidOption('rateLimit', `of the step ${name} must be what service.rateLimit(…) has returned`);
   const retryForMs = retryTimeOf('retryFor', retryFor);
   const rules = { effect, attempts, retryForMs };
-  if (timeout === undefined && maxPause === undefined && retryFor === undefined) return { rules };
+  if (timeout === undefined && maxPause === undefined && retryFor === undefined && rateLimit === undefined)
+    return { rules };
   const timerMs = (option: string, value: Duration | undefined): number | undefined => {
     const ms = value === undefined ? undefined : durationMs(option, value);
     if (ms === undefined || (ms >= 1 && ms <= MAX_TIMER_MS)) return ms;
@@ -398,7 +403,12 @@ function retriesOf(
   };
   return {
     rules,
-    limits: { timeoutMs: timerMs('timeout', timeout), maxPauseMs: timerMs('maxPause', maxPause), retryForMs },
+    limits: {
+      timeoutMs: timerMs('timeout', timeout),
+      maxPauseMs: timerMs('maxPause', maxPause),
+      retryForMs,
+      rateLimit,
+    },
   };
 }
 

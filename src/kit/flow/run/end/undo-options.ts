@@ -19,7 +19,8 @@ export function undoOptions(
 ): AttemptOptions {
   const { journal } = run;
   const fields = journal.effect(name)!;
-  const { undoAt = run.now(), undoAttempts: earlier = 0, undoBackOff } = fields;
+  const calledAt = run.now();
+  const { undoAttempts: earlier = 0, undoBackOff } = fields;
   return {
     purpose,
     fields,
@@ -30,7 +31,7 @@ export function undoOptions(
     progress: undoBackOff && { backOff: undoBackOff },
     storeFailure: ({ attempts, error, progress: { backOff } }) => {
       const { undoBackOff: _, ...entry } = journal.effect(name)!;
-      const failed = { undoAt, undoAttempts: earlier + attempts, undoError: error };
+      const failed = { undoAt: entry.undoAt ?? calledAt, undoAttempts: earlier + attempts, undoError: error };
       const evidence = purpose === 'undo' ? { undoEvidence: guard.evidence } : guard.evidence;
       journal.set(name, { ...entry, ...failed, ...evidence, ...(backOff && { undoBackOff: backOff }) } as EffectEntry);
     },

@@ -95,14 +95,21 @@ export async function undoSteps(run: FailedRun, unstored: ReadonlyMap<string, un
     if (state === 'done') continue;
     const step = run.steps.get(name)!;
     const isLeftOpen = state === 'open' && earlierStart !== undefined;
-    const undoAt = isLeftOpen ? earlierStart : run.now();
-    if (!isLeftOpen) journal.set(name, { ...journal.effect(name)!, undoAt });
+    let undoAt = earlierStart;
+    const storeStart = (begins: boolean): void => {
+      const { undoAt: _, ...entry } = journal.effect(name)!;
+      undoAt = run.now();
+      journal.set(name, begins ? { ...entry, undoAt } : entry);
+    };
+    // See attempt-permits.ts.
+    const waitsFirst = !isLeftOpen && step.limits?.rateLimit !== undefined;
+    if (!isLeftOpen) storeStart(!waitsFirst);
     const rules = rulesOfUndo(step, journal.effect(name)!);
     const evidence = storedEvidence(undoEvidence, isLeftOpen);
-    const guard = run.guards.add({ name, of: 'undo', rules, evidence, startedAt: () => undoAt });
+    const guard = run.guards.add({ name, of: 'undo', rules, evidence, startedAt: () => undoAt! });
     // This commit also has the end of the undo before. The end of the run has that of the last.
     if (!(await run.save())) return false;
-    const options = undoOptions(run, name, step, 'undo', guard);
+    const options = { ...undoOptions(run, name, step, 'undo', guard), ...(waitsFirst && { storeStart }) };
     let failures = journal.effect(name)!.undoAttempts ?? 0;
     const earlier = failures;
     const onFailure: typeof options.onFailure = (failure) => {

@@ -195,8 +195,8 @@ class DrySteps {
         run[method as 'step'](name, () => this.#perform(name, options), {
           ...options,
           undo: options.undo ? forever : undefined,
-          // A step of a dry run never ends.
-          ...(method === 'step' && { timeout: undefined }),
+          // A step of a dry run never ends, and takes no permit.
+          ...(method === 'step' && { timeout: undefined, rateLimit: undefined }),
         });
     // The replay has to come past an added wait, to check the rest.
     const passing = (options: StepChanges = {}): StepChanges =>

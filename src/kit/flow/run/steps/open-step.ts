@@ -6,7 +6,7 @@ import type { CallingRun } from '../calls/run-calls.ts';
 import type { IdentifiedCall } from '../replay/replay.ts';
 import type { DeclaredStep, RunOwner } from '../run-types.ts';
 import { startOfStep, type StepGuard } from './step-guard.ts';
-import { DEFAULT_ATTEMPTS, storedEvidence } from './step-rules.ts';
+import { DEFAULT_ATTEMPTS, isUnattempted, storedEvidence } from './step-rules.ts';
 
 /** A call of a step for which the journal has no result. */
 export interface NewStep {
@@ -30,6 +30,8 @@ export class OpenStep {
   #started = 0;
   #at: number;
   #failures: number;
+  /** The step waits for its first permit before the journal stores that it begins. */
+  readonly #waitsFirst: boolean;
 
   /** `isLeftOpen`: an earlier owner may have been lost during an attempt. */
   constructor(owner: Pick<RunOwner, 'context' | 'shard'>, run: CallingRun, step: NewStep, isLeftOpen: boolean) {
@@ -40,6 +42,7 @@ export class OpenStep {
     this.#run = run;
     this.#step = step;
     this.#failures = stored?.attempts ?? 0;
+    this.#waitsFirst = isUnattempted(run.journal.step(name));
     this.#at = stored?.at ?? run.now();
     let startedAt: number | undefined;
     this.guard = run.guards.add({
@@ -77,10 +80,19 @@ export class OpenStep {
         if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: flow.name, result: 'failed' });
       },
       storeFailure: ({ error, progress }) => this.#store({ ...progress, attempts: this.#failures, error }),
+      storeStart: this.#waitsFirst ? (begins) => this.#storeStart(begins) : undefined,
       onPause: () => {
         if (!this.#run.hasLeft) this.#store({ ...journal.step(this.name), isPaused: true });
       },
     };
+  }
+
+  /** The age of the step's key counts from its first attempt. */
+  #storeStart(begins: boolean): void {
+    const { journal } = this.#run;
+    const { isPaused: _, at: _at, ...entry } = journal.step(this.name)!;
+    if (begins) this.start();
+    journal.set(this.name, begins ? { ...entry, at: this.#at } : { ...entry, isPaused: true });
   }
 
   /** Replaces the entry of the open step. */
@@ -116,6 +128,7 @@ export class OpenStep {
   record(outcome: StepOutcome, end: number, isWithheld: boolean): StepEntry {
     const { call, fields, isInner } = this.#step;
     const { journal, replay, flow } = this.#run;
+    const hasStarted = 'value' in outcome || outcome.isUnattempted !== true;
     const entry: StepEntry = {
       ...fields,
       order: journal.nextOrder(),
@@ -123,9 +136,9 @@ export class OpenStep {
       begun: replay.order.begun,
       at: this.#at,
       end,
-      started: this.#started,
+      ...(hasStarted && { started: this.#started }),
       ...(this.#failures > 0 && { attempts: this.#failures }),
-      ...this.#effectOf(outcome),
+      ...(hasStarted && this.#effectOf(outcome)),
       ...('value' in outcome ? outcome.value : this.#errorOf(outcome, isWithheld)),
     };
     this.#owner.shard.countWork();

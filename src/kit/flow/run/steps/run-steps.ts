@@ -8,7 +8,7 @@
  *    (result-order.ts), and nothing is executed.
  * 2. The step is new, and Replay permits it. The journal first stores that the step begins, and all
  *    results before it. Then the attempts run (attempt-loop.ts), and their outcome becomes an
- *    entry.
+ *    entry. With `rateLimit`, a second commit stores the start: see attempt-permits.ts.
  * 3. The step must not begin here, and its promise never settles: see run-calls.ts.
  *
  * step-rules.ts follows a payment whose response is lost.
@@ -31,7 +31,7 @@ import type { RunWaits } from '../waits/run-waits.ts';
 import { MessageCounts } from './message-counts.ts';
 import { OpenStep, type NewStep } from './open-step.ts';
 import { keyFields } from './step-key.ts';
-import { isUnknown, storedEvidence } from './step-rules.ts';
+import { isUnattempted, isUnknown, storedEvidence } from './step-rules.ts';
 import { StepErrors } from './uncaught-errors.ts';
 
 type StepOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping'>;
@@ -206,12 +206,16 @@ export class RunSteps {
     const { call, fields, isInner } = step;
     const { name } = call;
     const isLeftOpen = this.#isLeftOpen(name);
-    const { isPaused, ...resumed } = this.#journal.step(name) ?? fields;
-    if (isPaused) this.#journal.set(name, resumed);
+    const stored = this.#journal.step(name);
+    const isLimited = step.declared.limits?.rateLimit !== undefined;
+    const waitsFirst = isLimited && !isLeftOpen && (stored === undefined || isUnattempted(stored));
+    const { isPaused, ...resumed } = stored ?? fields;
+    if (isPaused && !waitsFirst) this.#journal.set(name, resumed);
     this.#calls.storePassed();
     const follows = isInner ? null : this.#followsOf(name);
     const entry = { ...fields, at: this.#run.now(), ...follows };
     this.#open.set(name, entry);
+    if (waitsFirst && stored === undefined) this.#journal.set(name, { ...fields, ...follows, isPaused: true });
     this.#messages.keep(name, entry);
     if (!this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);
     if (!isInner) this.#calls.openAdded.opened(call);
@@ -236,7 +240,10 @@ export class RunSteps {
   #isLeftOpen(name: string): boolean {
     const { replay, isTakenOver, mayLackSteps } = this.#run;
     if (isTakenOver && mayLackSteps) return true;
-    return replay.hasBegun(name) && this.#journal.step(name)?.isPaused !== true;
+    const stored = this.#journal.step(name);
+    // An owner of 0.10.0 attempts a step without changing such an entry, but counts itself.
+    if (isUnattempted(stored)) return this.#journal.losses > 0 && replay.hasBegun(name);
+    return replay.hasBegun(name) && stored?.isPaused !== true;
   }
 
   #interrupt(open: OpenStep): Promise<never> {
@@ -296,9 +303,11 @@ export class RunSteps {
   cancel(): void {
     const journal = this.#journal;
     this.#calls.cancel();
+    for (const control of this.#run.repairs.controls.values()) control.beforeFailure?.();
     for (const [name, fields] of this.#possiblyBegun) {
       const found = journal.entries.get(name);
       if (found?.order !== undefined || found?.type === 'child') continue;
+      if (isUnattempted(journal.step(name)) && !this.#isLeftOpen(name)) continue;
       const entry = { at: this.#run.now(), ...fields, ...journal.step(name) };
       journal.set(name, { ...entry, started: journal.nextStarted(), ...this.#fieldsAtFailure(name, entry) });
     }

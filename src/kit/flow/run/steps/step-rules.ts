@@ -7,7 +7,7 @@
  * key, until it succeeds or is refused. But a repetition is a second charge if the step has sent no
  * key, or if the bank has forgotten it. An operator decides in those cases.
  */
-import type { Evidence } from '../../stored/journal-entry.ts';
+import type { Evidence, StepEntry } from '../../stored/journal-entry.ts';
 import type { UnknownOutcomeStop } from '../../stop/run-stop.ts';
 import type { Verdict } from '../attempts/attempt-verdict.ts';
 
@@ -67,6 +67,11 @@ export function obstacleOf(rules: RepeatRules, evidence: Evidence, ageMs: number
   if ((evidence.keylessAttempts ?? 0) >= (attempts ?? byDefault)) return 'noKey';
   if (ageMs < (retryForMs ?? KEY_MS)) return undefined;
   return retryForMs === undefined ? 'oldKey' : 'retryFor';
+}
+
+/** Whether the entry says that the step has not had its first attempt. */
+export function isUnattempted(entry: StepEntry | undefined): boolean {
+  return entry?.isPaused === true && entry.at === undefined;
 }
 
 /** Returns the stored evidence. `isLeftOpen`: an attempt may have ended without leaving any. */
