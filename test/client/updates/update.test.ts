@@ -92,6 +92,11 @@ describe('update', () => {
     expect([...results, ...(await all(client.get('k')))]).toEqual([INVALID, INVALID, INVALID, INVALID, null]);
   });
 
+  test('an async change gets the advice to await outside of the update', async () => {
+    const change = (async () => 1) as never;
+    await expect(cluster.run(client.with(json()).update('k', change))).rejects.toThrow('must be synchronous');
+  });
+
   test('a change that throws or is too large leaves no trace, and fails no other', async () => {
     const spoil = (stored: Uint8Array | null): never => {
       stored!.fill(0);
