@@ -3,6 +3,7 @@
  * defects.test.ts checks that.
  */
 import type { Defect } from '../types.ts';
+import { billing } from './billing.ts';
 import { calls } from './calls.ts';
 import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
@@ -68,6 +69,7 @@ export const DEFECTS: readonly Defect[] = [
   ...events,
   ...inputs,
   ...payments,
+  ...billing,
   ...cells,
   ...skips,
 ];

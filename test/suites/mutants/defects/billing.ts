@@ -1,0 +1,103 @@
+/** Seeded defects of inputs, labels, shared places, priorities and `onProblem`. */
+import { inArea } from '../types.ts';
+
+export const billing = inArea('kit', [
+  {
+    name: 'default-changes-in-a-replay',
+    file: 'src/kit/flow/run/replay/flow-input.ts',
+    about: 'A run keeps the values that its schema has added.',
+    find: 'if (given === undefined && former !== undefined) return former;',
+    replace: '',
+  },
+  {
+    name: 'begun-run-is-converted',
+    file: 'src/kit/flow/run/replay/flow-code.ts',
+    about: 'Only a run that has not begun gets another version.',
+    find: 'flow.migrate.has(version) && isUnbegun(journal)',
+    replace: 'flow.migrate.has(version)',
+  },
+  {
+    name: 'next-round-keeps-old-input',
+    file: 'src/kit/flow/run/end/next-round.ts',
+    about: 'The new function gets the converted state.',
+    find: 'return { state, input, flowVersion: flow.version };',
+    replace: 'return { state, input: state, flowVersion: flow.version };',
+  },
+  {
+    name: 'places-are-taken-blindly',
+    file: 'src/kit/flow/run/shared-places.ts',
+    about: 'A share changes only if no share has changed since the read.',
+    find: 'if: [unchanged({ prefix }, this.#revision), ...caller],',
+    replace: 'if: caller,',
+  },
+  {
+    name: 'places-outlive-their-instance',
+    file: 'src/kit/flow/run/shared-places.ts',
+    about: 'The places of an instance end with the lease of its shards.',
+    find: ', { lease: instance!.lease })',
+    replace: ')',
+  },
+  {
+    name: 'places-stay-with-the-first',
+    file: 'src/kit/flow/run/place-rules.ts',
+    about: 'Instances get places in turn.',
+    find: '? own.held - 1 : own.held;',
+    replace: '? own.held : own.held;',
+  },
+  {
+    name: 'new-place-goes-on-unused',
+    file: 'src/kit/flow/run/shared-places.ts',
+    about: 'A new place serves one run.',
+    find: 'this.#areNew = share.held > before;',
+    replace: '',
+  },
+  {
+    name: 'waiting-attempt-frees-its-place',
+    file: 'src/kit/flow/shard/shard-runs.ts',
+    about: 'An attempt that has begun keeps its place.',
+    find: 'run.flow.total !== undefined && run.hasBegunAttempt',
+    replace: 'false',
+  },
+  {
+    name: 'queued-run-has-no-priority',
+    file: 'src/kit/flow/shard/queue-reader.ts',
+    about: 'The priority of a run counts while it is queued.',
+    find: 'owner.rank(ticket, priority);',
+    replace: '',
+  },
+  {
+    name: 'index-keeps-old-rounds',
+    file: 'src/kit/flow/run/labels/label-keeper.ts',
+    about: 'The next round replaces the keys of the index.',
+    find: '...this.deletions([...changes.keys()]), ',
+    replace: '',
+  },
+  {
+    name: 'replay-sets-progress-back',
+    file: 'src/kit/flow/run/labels/label-keeper.ts',
+    about: 'A replay does not replace a newer progress.',
+    find: 'if (!isReplayed || this.#lacksProgress) ',
+    replace: '',
+  },
+  {
+    name: 'each-replay-is-a-problem',
+    file: 'src/kit/flow/run/labels/label-keeper.ts',
+    about: 'A run that stays held is one problem.',
+    find: 'if (key !== labels?.problem) ',
+    replace: '',
+  },
+  {
+    name: 'failure-has-no-alert',
+    file: 'src/kit/flow/run/labels/label-keeper.ts',
+    about: 'The end of a failed run starts the call of onProblem.',
+    find: 'if (!hasFailed || !this.#hasHook)',
+    replace: 'if (true)',
+  },
+  {
+    name: 'copy-takes-foreign-keys',
+    file: 'src/kit/flow/stored/journal.ts',
+    about: 'A copy has only the keys of its run.',
+    find: '.filter(([key]) => key.startsWith(this.key))',
+    replace: '',
+  },
+]);
