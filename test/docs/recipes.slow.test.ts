@@ -2,7 +2,6 @@
 import { stripTypeScriptTypes } from 'node:module';
 import { compileFunction } from 'node:vm';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import * as z from 'zod';
 
 import { NonRetryableError, oneAtATime, service } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
@@ -35,7 +34,7 @@ async function worker(
   const app = await cluster.startProcess(
     async (options) => {
       const orders = service('orders', options);
-      const names = { orders, client: options.cluster, z, NonRetryableError, oneAtATime, ...clients };
+      const names = { orders, NonRetryableError, oneAtATime, ...clients };
       Reflect.apply(compileFunction(code, Object.keys(names)), null, Object.values(names));
       await orders.start();
       return orders;
@@ -53,29 +52,6 @@ async function passDays(...days: number[]): Promise<void> {
     await cluster.advance('12s');
   }
 }
-
-test('a subscription is charged monthly except in a pause, and ends after four declines', async () => {
-  const charge = (_id: string, month: number): boolean => calls.push(`charge ${month}`) > 0 && month < 3;
-  const remind = (): never => {
-    note('remind');
-    throw new NonRetryableError('the address is not valid');
-  };
-  const call = await worker('Monthly billing', { bank: { charge }, mail: { remind } });
-  const flow = { name: 'subscription' };
-  await call((orders) => orders.startRun(flow, '1', {}));
-  await passDays(20);
-  await call((orders) => orders.send(flow, '1', 'change', 'mistyped'));
-  await call((orders) => orders.send(flow, '1', 'change', 'pause'));
-  await passDays(20);
-  await call((orders) => orders.send(flow, '1', 'change', 'resume'));
-  await passDays(30);
-  expect(calls.splice(0)).toEqual(['charge 0', 'charge 2']);
-  await passDays(23);
-  expect(calls).toEqual(['charge 3', 'remind']);
-  await passDays(9);
-  expect(calls.join(', ')).toBe('charge 3, remind, '.repeat(3) + 'charge 3');
-  expect(await call((orders) => orders.run(flow, '1'))).toMatchObject({ result: 'unpaid' });
-});
 
 test('the waits of an order share its deadline', async () => {
   const call = await worker('A deadline', { bank: { charge: () => note('charge'), refund: () => note('refund') } });
@@ -109,31 +85,6 @@ test('a small import ends long before a large one that began earlier', async () 
   await cluster.until(() => calls.length === 63, 'all rows');
   expect(new Set(calls).size).toBe(63);
   expect(calls.findLastIndex((row) => row.startsWith('small'))).toBeLessThan(23);
-});
-
-test('two workers make five calls at once', async () => {
-  let [open, most] = [0, 0];
-  const print = async (): Promise<void> => {
-    most = Math.max(most, ++open);
-    await pause(500);
-    open--;
-  };
-  await worker('Five calls', { carrier: { print } });
-  const call = await worker('Five calls', { carrier: { print } });
-  await call((orders) =>
-    Promise.all(Array.from({ length: 20 }, (_, id) => orders.execute({ name: 'label' }, String(id)))),
-  );
-  expect(most).toBe(5);
-});
-
-test('only a failed run alerts, also if its caller gets the error', async () => {
-  const transfer = (id: string): void => {
-    if (id === '2') throw new NonRetryableError('closed');
-  };
-  const call = await worker('An alert', { bank: { transfer }, pager: { alert: note } });
-  await call((orders) => orders.execute({ name: 'payout' }, '1'));
-  await expect(call((orders) => orders.execute({ name: 'payout' }, '2'))).rejects.toThrow('closed');
-  expect(calls).toEqual(['payout 2 has failed']);
 });
 
 test('an address that only a step loads is in neither the cluster nor the database', async () => {

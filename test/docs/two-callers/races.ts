@@ -348,7 +348,6 @@ export const EXEMPT: readonly (readonly [page: string, text: string, reason: str
   ['docs/start/quick-start.md', 'withLock', 'first-hour.process.test.ts: two holders'],
   ['docs/start/quick-start.md', 'withElection', 'first-hour.process.test.ts: several candidates'],
   ['docs/start/quick-start.md', 'instance.entities', 'first-hour.process.test.ts: two workers'],
-  ['docs/workflows/recipes.md', 'client.semaphore', 'recipes.slow.test.ts: two workers'],
   [
     'docs/reference/frameworks-and-build-tools.md',
     'class OrdersController',
@@ -357,5 +356,6 @@ export const EXEMPT: readonly (readonly [page: string, text: string, reason: str
   ['docs/coordinate/locks.md', 'sequelize.query', 'a single call, without the change that it guards'],
   ['docs/coordinate/locks.md', 'in /claim', 'single calls of two handlers, without the change that they guard'],
   ['docs/workflows/databases-and-orms.md', 'drizzle(pool', 'only test/suites/orm installs Drizzle'],
+  ['docs/workflows/flows.md', 'cents: -1', 'a start that is refused, of an omitted flow'],
   ['docs/workflows/web-processes-and-workers.md', 'producer: true', 'parts of three files, with an omitted flow'],
 ];

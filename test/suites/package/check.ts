@@ -10,7 +10,7 @@
  * both packages (samples.ts).
  *
  * With `--quick`, as in `.ci/run`, it only packs, installs with npm, runs on this Node, and runs
- * publint and attw. With the argument `peers`, `samples` or `types`, it only runs that step.
+ * publint and attw. The argument `peers`, `billing`, `samples` or `types` selects one step.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -42,8 +42,8 @@ try {
 }
 
 async function check(isQuick: boolean, only: string | undefined): Promise<void> {
-  if (![undefined, 'peers', 'samples', 'types'].includes(only))
-    throw new Error(`${only} is no step: give peers, samples or types`);
+  if (![undefined, 'peers', 'billing', 'samples', 'types'].includes(only))
+    throw new Error(`${only} is no step: give peers, billing, samples or types`);
   step('pack');
   const packed = JSON.parse(run('npm', ['pack', '--json', '--pack-destination', folder], root)) as
     | { filename: string; size: number; unpackedSize: number; files: { path: string }[] }[]
@@ -85,6 +85,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
   const project = makeProject('project');
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
   if (only === 'peers') return checkPeers(project);
+  if (only === 'billing') return checkBilling(tarball);
 
   writePrograms(project);
   tryOn(process.execPath, project);
@@ -103,6 +104,7 @@ async function check(isQuick: boolean, only: string | undefined): Promise<void> 
 
   tryOnOtherRuntimes(project);
   checkPeers(project);
+  checkBilling(tarball);
 
   checkTypes(tarball, clientTarball);
   await checkSamples(tarball, clientTarball);
@@ -126,6 +128,14 @@ function checkPeers(project: string): void {
   step('examples/peers');
   const said = run(process.execPath, ['node_modules/kvorum/dist/examples/peers/demo.js'], project);
   if (!said.includes('The books are right')) throw new Error(`the demo said: ${said}`);
+}
+
+function checkBilling(tarball: string): void {
+  step('examples/billing');
+  const project = makeProject('billing');
+  run('npm', ['install', '--no-audit', '--no-fund', tarball, 'zod'], project);
+  const said = run(process.execPath, ['node_modules/kvorum/dist/examples/billing/demo.js', '200'], project);
+  if (!said.includes('Each seller was paid once')) throw new Error(`the demo said: ${said}`);
 }
 
 /** Installs a version of Node, and returns the path of its program. */
