@@ -16,6 +16,7 @@ import type { Via } from './cluster.ts';
 import { hostsCommand } from './hosts/hosts-command.ts';
 import type { BenchHandler } from './event-load.ts';
 import { everydayCommand } from './everyday/everyday-commands.ts';
+import { flowOptionsCommand } from './flow-options.ts';
 import { bundleCommand } from './kvorum-cluster.ts';
 import { describeMachine, isMemoryFileSystem, machineInfo } from './machine.ts';
 import { number } from './number-option.ts';
@@ -173,6 +174,7 @@ Cases with options of their own (see hosts --help, and so on):
   orders     an order as one transaction, with and without contention; beside etcd3 and PostgreSQL
   light      CPU, latency and memory at 10 and 200 puts a second, on members without a warm-up
   runs       a page of runs for one tag: in the library, the command line and the console
+  flow-options  what tags and a total concurrency cost a run: time, CPU and writes
 
 Shapes:
   put-256, put-8k, put-128k, put-900k   puts of values of this size
@@ -205,6 +207,7 @@ Examples:
   .addCommand(everydayCommand('orders'))
   .addCommand(everydayCommand('light'))
   .addCommand(runPagesCommand())
+  .addCommand(flowOptionsCommand())
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, scale, agents, shards, console, events, flows, links, snapshot, records, stages or access',
