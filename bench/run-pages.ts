@@ -72,7 +72,6 @@ async function measure({ runs, rows, samples }: Flags): Promise<void> {
     count: number,
     read: (seller: number) => Promise<unknown>,
   ): Promise<void> => {
-    console.error(`${way} among ${among} runs`);
     const times: number[] = [];
     for (let i = 0; i < 2 * count; i++) {
       const startedAt = performance.now();
@@ -81,6 +80,7 @@ async function measure({ runs, rows, samples }: Flags): Promise<void> {
     }
     const at = (share: number): string => times.toSorted((a, b) => a - b)[Math.floor(share * count)]!.toFixed(1);
     table.push([way, String(among), at(0.5), `${at(0.1)} to ${at(0.9)}`]);
+    console.error(`${way} among ${among} runs: ${at(0.5)} ms`);
   };
   const pageOf =
     (shop: Service, tag = 'seller') =>
