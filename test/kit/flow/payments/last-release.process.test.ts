@@ -2,6 +2,7 @@
 import { afterAll, describe, expect, test } from 'vitest';
 
 import type * as Kit from '../../../../src/kit/index.ts';
+import { repairRun } from '../../../../src/kit/tools.ts';
 import { needs } from '../../../support/needs.ts';
 import {
   history,
@@ -9,8 +10,9 @@ import {
   releasedVersion,
   type ReleasedVersion,
 } from '../../../support/processes/released-version.ts';
+import { kitEnvironment } from '../../sim.ts';
 import { releasedKit } from '../generated/released-kit.ts';
-import { PART, PaymentWorld, type Answer, type Code } from './payment-world.ts';
+import { ORDER, PART, PaymentWorld, type Answer, type Code } from './payment-world.ts';
 
 let released: ReleasedVersion | undefined;
 let loaded: Promise<typeof Kit> | undefined;
@@ -43,6 +45,29 @@ describe('the last release', { ...needs(history(LAST_RELEASE.commit)), timeout: 
     expect([world.requests, String(world.app.errors[0])]).toEqual([requests, expect.stringContaining('needs 0.11')]);
     await world.deploy(code);
     expect([(await world.after('5s')).stop, world.requests]).toEqual([stop!, requests]);
+  });
+
+  test('may attempt a step that a handoff has postponed, so a cancel undoes that step', async () => {
+    const gates = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const code: Code = (run, { post }) =>
+      Promise.all([
+        run
+          .step('prepare', () => gates[0]!.promise)
+          .then(() => run.step('charge', post('charge'), { undo: post('refund') })),
+        run.step('slow', () => gates[1]!.promise),
+      ]);
+    const world = await PaymentWorld.start(code, { charge: ['lost'] });
+    await world.app.run(({ shop }) => void shop.close());
+    for (const gate of gates) await world.cluster.advance('1s').then(gate.resolve);
+    await world.cluster.advance('3s');
+    await world.up(code, { kit: await oldKit() });
+    await world.cluster.advance('1s');
+    await world.app.run(({ shop }) => shop.close());
+    world.script['charge'] = ['ok'];
+    const settings = { author: 'ada', environment: kitEnvironment(world.cluster) };
+    await world.cluster.run(repairRun(world.cluster.client(), ORDER, { action: 'cancel' }, settings));
+    await world.up(code);
+    expect([(await world.after('20s')).state, world.bookings]).toEqual(['cancelled', ['charge', 'refund']]);
   });
 
   test('continues a run whose stop an operator has resolved', async () => {

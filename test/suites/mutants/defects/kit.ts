@@ -56,14 +56,14 @@ export const kit = inArea('kit', [
     name: 'waiting-step-counts-as-begun',
     file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'The journal stores the start of a step only after its first permit.',
-    find: 'const waitsFirst = isLimited &&',
-    replace: 'const waitsFirst = false && isLimited &&',
+    find: 'const waitsFirst = this.#isLimited(name) &&',
+    replace: 'const waitsFirst = false &&',
   },
   {
     name: 'cancel-marks-waiting-step',
     file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'A cancel does not repeat a step that has only waited.',
-    find: 'if (isUnattempted(journal.step(name)) && !this.#isLeftOpen(name)) continue;',
+    find: 'if (this.#isLimited(name) && isUnattempted(journal.step(name)) && !this.#isLeftOpen(name)) continue;',
     replace: '',
   },
   {
@@ -217,7 +217,7 @@ export const kit = inArea('kit', [
     name: 'begun-step-is-not-named',
     file: 'src/kit/flow/run/steps/run-steps.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',
-    find: 'if (!this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);',
+    find: 'if (!waitsFirst && !this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);',
     replace: '',
   },
   {

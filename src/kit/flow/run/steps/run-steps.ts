@@ -207,8 +207,7 @@ export class RunSteps {
     const { name } = call;
     const isLeftOpen = this.#isLeftOpen(name);
     const stored = this.#journal.step(name);
-    const isLimited = step.declared.limits?.rateLimit !== undefined;
-    const waitsFirst = isLimited && !isLeftOpen && (stored === undefined || isUnattempted(stored));
+    const waitsFirst = this.#isLimited(name) && !isLeftOpen && (stored === undefined || isUnattempted(stored));
     const { isPaused, ...resumed } = stored ?? fields;
     if (isPaused && !waitsFirst) this.#journal.set(name, resumed);
     this.#calls.storePassed();
@@ -217,7 +216,7 @@ export class RunSteps {
     this.#open.set(name, entry);
     if (waitsFirst && stored === undefined) this.#journal.set(name, { ...fields, ...follows, isPaused: true });
     this.#messages.keep(name, entry);
-    if (!this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);
+    if (!waitsFirst && !this.#run.replay.hasBegun(name)) this.#journal.begins(name, entry);
     if (!isInner) this.#calls.openAdded.opened(call);
     // Without an entry, a result names the step in `next`.
     const placed = this.#journal.entries.has(name) ? { ...step, fields: { ...fields, ...follows } } : step;
@@ -241,9 +240,14 @@ export class RunSteps {
     const { replay, isTakenOver, mayLackSteps } = this.#run;
     if (isTakenOver && mayLackSteps) return true;
     const stored = this.#journal.step(name);
-    // An owner of 0.10.0 attempts a step without changing such an entry, but counts itself.
-    if (isUnattempted(stored)) return this.#journal.losses > 0 && replay.hasBegun(name);
+    // An owner of 0.10.0 attempts a step without changing such an entry, but counts itself. It
+    // attempts no step with `rateLimit`.
+    if (isUnattempted(stored)) return !this.#isLimited(name) && this.#journal.losses > 0 && replay.hasBegun(name);
     return replay.hasBegun(name) && stored?.isPaused !== true;
+  }
+
+  #isLimited(name: string): boolean {
+    return this.declared.get(name)?.limits?.rateLimit !== undefined;
   }
 
   #interrupt(open: OpenStep): Promise<never> {
@@ -307,7 +311,7 @@ export class RunSteps {
     for (const [name, fields] of this.#possiblyBegun) {
       const found = journal.entries.get(name);
       if (found?.order !== undefined || found?.type === 'child') continue;
-      if (isUnattempted(journal.step(name)) && !this.#isLeftOpen(name)) continue;
+      if (this.#isLimited(name) && isUnattempted(journal.step(name)) && !this.#isLeftOpen(name)) continue;
       const entry = { at: this.#run.now(), ...fields, ...journal.step(name) };
       journal.set(name, { ...entry, started: journal.nextStarted(), ...this.#fieldsAtFailure(name, entry) });
     }

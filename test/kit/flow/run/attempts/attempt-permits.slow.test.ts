@@ -78,6 +78,25 @@ test.each([null, 'a crash', 'a deploy'] as const)(
   },
 );
 
+test('the lost owner of a parallel step does not make a waiting step count as begun', async () => {
+  let hangs = true;
+  const { after, replace } = await limited('90s', (run, { rateLimit, call }) =>
+    Promise.all([
+      run.step('mail', () => hangs && new Promise(() => undefined), { optional: true }),
+      run.step('pay', call('pay'), { ...ONCE, rateLimit }),
+    ]),
+  );
+  hangs = false;
+  for (let i = 0; i < 2; i++) await replace('a crash').then(() => after('20s'));
+  expect(await after('100s')).toEqual(['finished', ['pay']]);
+});
+
+test('no result names a step that only waits, since a crash may lose the entry of that step', async () => {
+  const { world } = await limited('1h', pay(ONCE));
+  const key = `${new ServiceKeys('orders').run('checkout', ID)}s/prepare`;
+  expect(JSON.parse((await world.cluster.run(world.cluster.client().get(key)))!.value)).not.toHaveProperty('next');
+});
+
 test('the failure of another branch ends the wait at once', async () => {
   const { after } = await limited('1h', (run, { rateLimit, call, world }) =>
     Promise.all([
