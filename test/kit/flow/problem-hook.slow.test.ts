@@ -14,6 +14,10 @@ const WORK: Record<string, (run: Run) => unknown> = {
   fails: (run) => run.step('pay', () => Promise.reject(new NonRetryableError('declined'))),
   bug: () => Promise.reject(new TypeError('typo')),
   keyless: (run) => run.step('pay', () => Promise.reject(new Error('reset')), { irreversible: true }),
+  parallel: async (run) => {
+    void WORK['keyless']!(run);
+    for (let i = 0; i < 20; i++) await run.sleep('1s');
+  },
   undo: async (run) => {
     const undo = ({ key }: { key: string }) => Promise.reject(new Error(`${key} request ${++failures}`));
     await run.step('pay', () => 1, { undo });
@@ -45,6 +49,7 @@ test.each([false, true])('each problem has one call, also after deploys; with a 
     { ...common, id: 'bug', state: 'held', reason: expect.stringContaining('typo'), stop: { kind: 'mistake' } },
     { ...common, id: 'fails', state: 'failed', reason: 'declined', error: { name: 'NonRetryableError' } },
     { ...common, id: 'keyless', state: 'stuck', error: null, stop: { obstacle: 'noKey' } },
+    { ...common, id: 'parallel', state: 'stuck' },
     { ...common, id: 'undo', state: 'stuck', error: { message: 'not packed' } },
   ]);
   expect((await keysOf(cluster, '')).filter((key) => key.includes('onProblem'))).toEqual([]);
@@ -101,6 +106,8 @@ test('a run that lacks its flow or version is a problem only if that outlasts a 
     code(({ flow }) => flows.push(flow)),
   );
   for (const flow of [{ name: 'new' }, { ...PAY, version: 2 }]) await app.run((shop) => shop.startRun(flow, 'fine', 1));
+  await cluster.advance('15s');
+  await app.run((shop) => shop.send({ name: 'new' }, 'fine', 'hello'));
   await cluster.advance('4m');
   expect(flows).toEqual([]);
   expect(await keysOf(cluster, 'x/held/')).toHaveLength(2);

@@ -103,6 +103,20 @@ test('an attempt that waits keeps its place, but a run that sleeps does not', as
   expect([bank.calls.length, bank.most]).toEqual([4, 2]);
 });
 
+test('an attempt that ignores its timeout keeps its place until it ends', async () => {
+  const cluster = await newCluster();
+  let [open, most] = [0, 0];
+  const app = await startShop(cluster, (shop, delay) => {
+    const call = () => ((most = Math.max(most, ++open)), delay(10_000).then(() => open--));
+    shop.flow(PAY, (run) => run.step('call', call, { timeout: '1s', attempts: 2 }), { concurrency: { total: 2 } });
+  });
+  await cluster.run(
+    app.call((shop) => Promise.allSettled(idsOf(6).map((id) => shop.execute(PAY, id, 0)))),
+    70_000,
+  );
+  expect(most).toBe(2);
+});
+
 test('a step that would wait for a run of its own flow holds its run instead of all others', async () => {
   const cluster = await newCluster();
   const app = await startShop(cluster, (shop) =>

@@ -120,17 +120,26 @@ test('the owner holds a run whose input does not fit, until it is restarted with
   expect(await app.run((shop) => shop.execute(PAY, '1'))).toEqual({ cents: 5 });
 });
 
-test('a run keeps its defaults through replays and versions, and gets those of a new field', async () => {
+test('a run keeps what its schema has made through replays and versions, and gets a new default', async () => {
   const cluster = await newCluster();
   let count = 0;
-  const first = z.object({ items: z.array(z.object({ ref: z.number().default(() => ++count) })) });
+  const first = z.object({
+    items: z.array(
+      z.object({
+        ref: z
+          .number()
+          .nullish()
+          .transform((ref) => ref ?? ++count),
+      }),
+    ),
+  });
   const seen: unknown[] = [];
   const work = async (run: Run, input: unknown) => {
     seen.push(input);
     for (let i = 0; i < 2; i++) await run.waitFor('go');
   };
   let app = await startShop(cluster, pay(work, { input: first }));
-  await app.run((shop) => shop.startRun(PAY, '1', { items: [{}, { ref: 0 }] }));
+  await app.run((shop) => shop.startRun(PAY, '1', { items: [{ ref: null }, { ref: 0 }] }));
   await cluster.advance('1s');
   const second = first.extend({ note: z.number().default(() => ++count) });
   for (const code of [pay(work, { input: second }), pay(echo, { version: 2, earlier: { 1: work } })]) {
@@ -142,7 +151,7 @@ test('a run keeps its defaults through replays and versions, and gets those of a
   expect(begun).toEqual({ items: [{ ref: expect.any(Number) }, { ref: 0 }] });
   expect(extended).toEqual({ ...(begun as object), note: expect.any(Number) });
   expect(kept).toEqual(extended);
-  await app.run((shop) => shop.startRun(PAY, '1', { items: [{}, { ref: 0 }] }));
+  await app.run((shop) => shop.startRun(PAY, '1', { items: [{ ref: null }, { ref: 0 }] }));
 });
 
 test('a start of an older version gets its earlier function, with the defaults of its schema', async () => {
@@ -165,6 +174,18 @@ test('a held start is converted once migrate is deployed, and then needs it no m
   app = await deploy(cluster, app, pay(echoLater, { input: V2, version: 3 }));
   await app.run((shop) => shop.send(PAY, '1', 'go'));
   expect(await app.run((shop) => shop.execute(flow, '1', { cents: 1 }))).toEqual({ cents: 1, currency: 'EUR' });
+});
+
+test('a restart converts the input of a start without a version', async () => {
+  const cluster = await newCluster();
+  let app = await startShop(
+    cluster,
+    pay((run) => run.step('pay', () => 1).then(() => Promise.reject(new Error('no')))),
+  );
+  await expect(app.run((shop) => shop.execute(PAY, '1', { cents: 1 }))).rejects.toThrow('no');
+  app = await deploy(cluster, app, pay(echo, { version: 2, migrate }));
+  await app.run((shop) => shop.restart(PAY, '1'));
+  expect(await app.run((shop) => shop.execute(PAY, '1'))).toEqual({ cents: 1, currency: 'EUR' });
 });
 
 test('a run that has begun is never converted', async () => {

@@ -39,7 +39,7 @@ export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
    *
    * A start with another input fails with ERR_INVALID_ARGUMENT. The instance that owns a run checks
    * the input again before each replay, and holds the run if it does not fit. A run keeps the
-   * values that the schema has once added as defaults. If the output differs from the input, both
+   * values that the schema has once added or changed. If the output differs from the input, both
    * count for the 1 MiB of a run.
    */
   readonly input?: StandardSchema | undefined;
@@ -135,9 +135,9 @@ export type TagValue = string | number | boolean;
 export interface ConcurrencyLimits {
   /**
    * Largest number of runs that all instances together execute at once, in each cell. A run keeps
-   * its place as long as one of its attempts is under way, even if that only waits. An attempt
-   * counts until its `timeout`, or until its instance has lost its shards, when its `signal`
-   * aborts. While instances have different totals, the lowest applies.
+   * its place as long as one of its attempts is under way, even if that only waits. An attempt that
+   * ignores its `signal` counts for up to a minute after its `timeout`, but not after its instance
+   * has lost its shards. While instances have different totals, the lowest applies.
    */
   readonly total?: number | undefined;
   /** Largest number for each instance. Default: `total`. */
@@ -526,9 +526,9 @@ export interface Run<Input = unknown, Db = unknown> {
   /**
    * Stores a JSON value of up to 1 KiB as the `progress` of the run, which `service.run`,
    * `service.runs`, the command line and the console show. It is not a step, so you may call it as
-   * often as you like, also inside a step, and add it to a flow that has open runs. The call does
-   * not wait: the value is stored with the next commit of the run, or else at once. It stays until
-   * the next call, also after `continueAsNew` and the end of the run.
+   * often as you like, also inside a step. You need not await it: the value is stored with the next
+   * commit of the run, or else at once. It stays until the next call, also after `continueAsNew`
+   * and the end of the run.
    *
    * @example
    * await run.report({ phase: 'dunning', reminders: 2 });

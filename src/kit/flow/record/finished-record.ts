@@ -58,7 +58,9 @@ export function finishedRecord(run: EndedRun): FinishedRun {
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
   const { at: started, trace, parent, formerParent, lastWrite, repairs = [] } = record;
-  const askedVersion = inputVersionOf(record);
+  // A restart must not give the input of a start without a version to a later function.
+  const begunVersion = 'error' in outcome ? (record.flowVersion ?? Number(entries.length > 0)) : 0;
+  const askedVersion = inputVersionOf(record) || begunVersion;
   const head: Details = {
     run: record.run,
     at,

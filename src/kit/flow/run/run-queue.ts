@@ -90,6 +90,8 @@ class Lane {
   readonly tickets = new TicketLine<Ticket>();
   /** Null unless the flow has `concurrency.total`. */
   places: SharedPlaces | null = null;
+  /** Slots of functions that have timed out. */
+  overruns = 0;
   hasTimer = false;
 
   constructor(limit: number) {
@@ -97,11 +99,11 @@ class Lane {
   }
 
   get hasRoom(): boolean {
-    return this.active.size < Math.min(this.limit, this.places?.limit ?? Infinity);
+    return this.active.size + this.overruns < Math.min(this.limit, this.places?.limit ?? Infinity);
   }
 
   get demand(): PlaceDemand {
-    const active = this.active.size;
+    const active = this.active.size + this.overruns;
     return { active, wanted: Math.min(this.limit, active + this.urgent.size + this.tickets.size) };
   }
 }
@@ -153,6 +155,16 @@ export class RunQueue {
     const { urgent, places } = this.#lanesOf(run.flow).due;
     urgent.add(run);
     places?.review();
+  }
+
+  /** Keeps one further slot in use until `ended` resolves. */
+  keepSlot(flow: QueuedFlow, ended: Promise<void>): void {
+    const lane = this.#lanesOf(flow).due;
+    lane.overruns++;
+    void ended.then(() => {
+      lane.overruns--;
+      this.#fill(lane);
+    });
   }
 
   /** The run gives up its slot, and has to stay in memory. */

@@ -527,6 +527,10 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
     return false;
   }
 
+  keepPlace(flow: DeclaredFlow, ended: Promise<void>): void {
+    if (flow.total !== undefined) this.#options.queue.keepSlot(flow, ended);
+  }
+
   idle(run: OwnedRun): void {
     if (keepsPlace(run)) return;
     const { bytes, childBytes, entries, key, progress } = run.journal;

@@ -6,8 +6,8 @@ export const billing = inArea('kit', [
     name: 'default-changes-in-a-replay',
     file: 'src/kit/flow/run/replay/flow-input.ts',
     about: 'A run keeps the values that its schema has added.',
-    find: 'if (given === undefined && former !== undefined) return former;',
-    replace: '',
+    find: '!hasFields(given)) return former;',
+    replace: '!hasFields(given)) return output;',
   },
   {
     name: 'begun-run-is-converted',

@@ -54,7 +54,7 @@ const MAX_DOUBLINGS = 30;
 const MAX_SUCCESSES = 10;
 
 export interface LoopParts {
-  readonly owner: Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'overruns'>;
+  readonly owner: Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'overruns' | 'keepPlace'>;
   readonly run: Pick<OwnedRun, 'flow' | 'id' | 'journal' | 'resident'> & {
     /** The function of the flow has read `run.signal`, and may have given it to the step. */
     readonly isSignalUsed: boolean;
@@ -257,7 +257,7 @@ export class AttemptLoop {
     const ms = this.#options.limits?.timeoutMs;
     if (ms === undefined) return this.#callWork(attempt, signal, control, trace);
     const onTimeout = (error: Error, overrun: Promise<unknown>): void => {
-      owner.overruns.add(key, overrun);
+      owner.keepPlace(this.#parts.run.flow, owner.overruns.add(key, overrun));
       this.#options.onTimeout?.(key, error);
     };
     return withTimeout({ environment: owner.context.environment, ms, step: control, onTimeout }, (scope) =>

@@ -24,12 +24,13 @@ export class Overruns {
     return this.#counts.size > 0 && this.#counts.has(key);
   }
 
-  add(key: string, call: Promise<unknown>): void {
+  /** Resolves when the function no longer counts. */
+  add(key: string, call: Promise<unknown>): Promise<void> {
     this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
     const { promise, resolve } = Promise.withResolvers<unknown>();
     const cancel = this.#environment.after(OVERRUN_MS, () => resolve(null), true);
     call.then(resolve, resolve);
-    void promise.then(() => this.#remove(key, cancel));
+    return promise.then(() => this.#remove(key, cancel));
   }
 
   #remove(key: string, cancel: () => void): void {

@@ -43,6 +43,8 @@ export class LabelKeeper {
     this.#progress = labels?.progress;
     this.#lacksProgress = this.#progress === undefined;
     this.#indexed = new Set(labels === null ? [] : indexKeys(owner.context.keys, name, labels));
+    // QueueReader may write these after the read of the journal.
+    if (tags !== undefined) this.#noteKeys({ at: journal.record.at ?? 0, tags });
   }
 
   /** Fields for the record of the end. */
@@ -63,7 +65,7 @@ export class LabelKeeper {
     if (labels === null && (this.#tags ?? record.stuck) === undefined && this.#progress === undefined) return;
     const next = this.#labelsAt(record.at ?? 0, journal.halt?.state, this.#announceStop());
     const changes = labelChanges(this.#owner.context.keys, this.#name, labels, next);
-    for (const key of indexKeys(this.#owner.context.keys, this.#name, next)) this.#indexed.add(key);
+    this.#noteKeys(next);
     journal.labels = next;
     journal.put(changes);
   }
@@ -93,6 +95,10 @@ export class LabelKeeper {
     return [...this.#indexed].filter((key) => !kept.includes(key)).map((key) => del(key));
   }
 
+  #noteKeys(labels: RunLabels): void {
+    for (const key of indexKeys(this.#owner.context.keys, this.#name, labels)) this.#indexed.add(key);
+  }
+
   #labelsAt(at: number, state?: RunLabels['state'], problem?: string): RunLabels {
     return { at, tags: this.#tags, state, progress: this.#progress, problem };
   }
@@ -104,8 +110,9 @@ export class LabelKeeper {
 
   /**
    * Starts the call for a new stop, and returns the key of the last stop that has had one. A stop
-   * is the same until the run gets a result, even if the message of its error changes. But if
-   * Kvorum stops repeating a step, and waits for an operator, that is a new problem.
+   * is the same for the same step, or else until the run gets a result, even if the message of its
+   * error changes. But if Kvorum stops repeating a step, and waits for an operator, that is a new
+   * problem.
    */
   #announceStop(): string | undefined {
     const { halt, record, labels, lastOrder } = this.#journal;
@@ -114,7 +121,7 @@ export class LabelKeeper {
     const problem = { ...this.#name, ...halt, error: record.failure ?? null, tags: this.#tags ?? {} };
     const { kind, step, of, obstacle } = halt.stop as Partial<Record<'kind' | 'step' | 'of' | 'obstacle', string>>;
     const [repeating, waiting] = [false, true].map((isWaiting) =>
-      problemKey(context.service, problem, [record.run, lastOrder, kind, step, of, isWaiting]),
+      problemKey(context.service, problem, [record.run, kind, step ?? lastOrder, of, isWaiting]),
     );
     // The retry of an operator repeats the step for a moment.
     const key = obstacle !== undefined || labels?.problem === waiting ? waiting! : repeating!;

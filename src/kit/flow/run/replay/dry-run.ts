@@ -87,6 +87,7 @@ export class DryRuns {
       wakeAt: nothing,
       resume: nothing,
       tryTakeSlot: () => true,
+      keepPlace: nothing,
       idle: nothing,
       pin: nothing,
       busy: nothing,

@@ -2,8 +2,8 @@
  * Brings the input of a run into the form that the current function of its flow expects: converts
  * the input of an older version, and checks it with the schema.
  *
- * A replay must take the same path, but a schema may add a random id or the time as a default. So a
- * run stores what its function has got, and keeps the values that the schema has once added.
+ * A replay must take the same path, but a schema may add a random id or the time. So a run stores
+ * what its function has got, and keeps the values that the schema has once made.
  */
 import { isDeepStrictEqual } from 'node:util';
 
@@ -36,7 +36,7 @@ export function currentInput(flow: DeclaredFlow, record: RunRecord, from = input
 export function checkedInput(flow: Pick<DeclaredFlow, 'name' | 'input'>, record: InputFields): CurrentInput {
   const { input, checkedInput: former = input } = record;
   if (flow.input === undefined) return { value: former, fields: null };
-  const value = withDefaultsOf(former, asJson('the checked input', approvedInput(flow, ownCopy(input))), input);
+  const value = withValuesOf(former, asJson('the checked input', approvedInput(flow, ownCopy(input))), input);
   if (isDeepStrictEqual(value, former)) return { value, fields: null };
   asJson('the input, together with its checked form,', [input, value]);
   return { value, fields: { checkedInput: value } };
@@ -52,11 +52,11 @@ function migrated(migrate: (old: unknown) => unknown, input: unknown, from: numb
   }
 }
 
-/** Returns `output`, with the values of `former` wherever the input `given` has none. */
-function withDefaultsOf(former: unknown, output: unknown, given: unknown): unknown {
-  if (given === undefined && former !== undefined) return former;
-  if (!hasFields(former) || !hasFields(output) || !hasFields(given)) return output;
-  for (const name of Object.keys(output)) output[name] = withDefaultsOf(former[name], output[name], given[name]);
+/** Returns `output`, with the values of `former` that a schema has added to `given`, or changed. */
+function withValuesOf(former: unknown, output: unknown, given: unknown): unknown {
+  if (former === undefined || isDeepStrictEqual(former, given)) return output;
+  if (!hasFields(former) || !hasFields(output) || !hasFields(given)) return former;
+  for (const name of Object.keys(output)) output[name] = withValuesOf(former[name], output[name], given[name]);
   return output;
 }
 

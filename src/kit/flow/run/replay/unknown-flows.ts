@@ -16,13 +16,13 @@ interface UnknownRun extends ActiveRun {
   /** The record of the run has the reason. */
   isStuck: boolean;
   readonly id: string;
-  /**
-   * Number of times that this owner has held the run. The first time may be part of a rolling
-   * deploy, so only the second calls `onProblem`, after the next scan of the timers.
-   */
-  holds: number;
+  /** Time from which the hold is a problem for `onProblem`. Infinity once that is stored. */
+  alertAt: number;
   isDue: boolean;
 }
+
+/** A rolling deploy holds runs briefly. Shorter than the interval of the scans, which add runs. */
+const QUIET_MS = 270_000;
 
 export class UnknownFlows {
   readonly #owner: RunOwner;
@@ -44,8 +44,16 @@ export class UnknownFlows {
   add(flow: string, id: string, since: number): void {
     const { keys, environment } = this.#owner.context;
     const key = keys.run(flow, id);
-    const run = this.#runs.getOrInsert(key, { flow, id, progressAt: since, isStuck: false, holds: 0, isDue: true });
-    run.isDue = run.holds < 2;
+    const now = environment.now();
+    const run = this.#runs.getOrInsert(key, {
+      flow,
+      id,
+      progressAt: since,
+      isStuck: false,
+      alertAt: now + QUIET_MS,
+      isDue: true,
+    });
+    run.isDue = !run.isStuck || now >= run.alertAt;
     if (!run.isDue || this.#isDue) return;
     this.#isDue = true;
     // The program may declare the flow just after its start.
@@ -79,12 +87,12 @@ export class UnknownFlows {
     const problem = `the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
     journal.stop({ kind: 'mismatch', problem });
     const labels = new LabelKeeper(this.#owner, { flow: run.flow, id: run.id }, journal, undefined);
-    labels.isQuiet = run.holds === 0;
+    labels.isQuiet = context.environment.now() < run.alertAt;
     labels.update();
     const then = journal.write().operations;
     const guards = [ownedShard(shard), modRevision(key).is(entry.modRevision)];
     if (then.length > 0 && !(await context.client.txn({ if: guards, then }, { signal })).succeeded) return;
     [run.isStuck, run.isDue] = [true, false];
-    run.holds++;
+    if (!labels.isQuiet) run.alertAt = Infinity;
   }
 }
