@@ -7,7 +7,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { gzipSync } from 'node:zlib';
 
 import { sourceVersion } from '../src/http/console/source-version.ts';
 
@@ -37,6 +36,9 @@ if (!existsSync(list) || (JSON.parse(readFileSync(list, 'utf8')) as { version: s
 
 async function build(): Promise<void> {
   const { rolldown } = await import('rolldown');
+  // Its output is 3 % smaller than the best of node:zlib.
+  const { gzipAsync } = await import('@gfx/zopfli');
+  const compressed = (text: string): Promise<Uint8Array> => gzipAsync(text, { numiterations: 5 });
   const bundle = await rolldown({
     input: join(root, 'console', 'main.tsx'),
     platform: 'browser',
@@ -76,8 +78,8 @@ async function build(): Promise<void> {
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, fontName), font);
-  for (const { fileName, code } of scripts) writeFileSync(join(folder, `${fileName}.gz`), compressed(code));
-  writeFileSync(join(folder, `${stylesName}.gz`), compressed(styles));
+  for (const { fileName, code } of scripts) writeFileSync(join(folder, `${fileName}.gz`), await compressed(code));
+  writeFileSync(join(folder, `${stylesName}.gz`), await compressed(styles));
   writeFileSync(join(folder, 'LICENSES.txt'), PACKAGES.map(licenseOf).join(`\n\n${'-'.repeat(80)}\n\n`));
   const page = [
     '<!doctype html><html lang="en"><head><meta charset="utf-8">',
@@ -94,12 +96,6 @@ async function build(): Promise<void> {
     ...Object.fromEntries(scripts.map(({ fileName }) => [fileName, 'text/javascript; charset=utf-8'])),
   };
   writeFileSync(list, `${JSON.stringify({ version, page, files }, null, 2)}\n`);
-}
-
-/** `memLevel` sets the size of the blocks, and the best size depends on the text. */
-function compressed(text: string): Buffer {
-  const candidates = [5, 6, 7, 8].map((memLevel) => gzipSync(text, { level: 9, memLevel }));
-  return candidates.toSorted((a, b) => a.length - b.length)[0]!;
 }
 
 /** Removes comments, and the spaces, quotes and zeros that have no meaning. */
