@@ -49,7 +49,7 @@ export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
    * new. The run stores the converted input in place of the old one.
    *
    * @example
-   * { version: 2, migrate: { 1: (old) => ({ ...old, currency: 'EUR' }) } }
+   * shop.flow('pay', pay, { version: 2, migrate: { 1: (old) => ({ ...old, currency: 'EUR' }) } });
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- The type of an old input is often gone.
   readonly migrate?: Readonly<Record<number, (old: any) => Input>> | undefined;
@@ -111,7 +111,7 @@ export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
    * their order. Default 0.
    *
    * @example
-   * { concurrency: { total: 20 }, priority: ({ isUrgent }) => (isUrgent ? 1 : 0) }
+   * shop.flow('pay', pay, { input: Payout, priority: ({ isUrgent }) => (isUrgent ? 1 : 0) });
    */
   readonly priority?: ((input: Checked) => number) | undefined;
   /**
@@ -123,7 +123,7 @@ export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
    * get the converted input. If that fails, the run keeps its tags, and has priority 0.
    *
    * @example
-   * { tags: ({ customer, plan }) => ({ customer, plan }) }
+   * shop.flow('pay', pay, { input: Payout, tags: ({ seller }) => ({ seller }) });
    */
   readonly tags?: ((input: Checked) => Readonly<Record<string, TagValue | null | undefined>>) | undefined;
 }
