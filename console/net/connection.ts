@@ -21,6 +21,8 @@ export interface Answer<T> {
 }
 
 export interface CallOptions {
+  /** The request changes nothing. An idempotency key would make the cluster write it to its log. */
+  readonly isRead?: true;
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number;
 }
@@ -182,10 +184,10 @@ export class Connection {
 
   async #ask<T>(
     request: HttpRequest,
-    { signal, timeoutMs = ATTEMPT_MS }: CallOptions,
+    { signal, timeoutMs = ATTEMPT_MS, isRead }: CallOptions,
     read: (response: Response) => Promise<T>,
   ): Promise<{ readonly response: Response; readonly data: T }> {
-    const once = { key: crypto.randomUUID?.() ?? randomKey() };
+    const once = isRead ? null : { key: crypto.randomUUID?.() ?? randomKey() };
     for (let tries = 1; ; tries++) {
       const link = this.#links[this.#at]!;
       const timer = AbortSignal.timeout(timeoutMs + 500);

@@ -1,6 +1,6 @@
 /** Runs of flows, from the keys that `kvorum/kit` stores them under. */
-import { isFinal, listRuns, ServiceKeys } from '../../src/kit/browser-tools.ts';
-import type { RunInfo, RunList, RunState, SpanReader } from '../../src/kit/browser-tools.ts';
+import { indexSource, isFinal, listRuns, readInfos, readPage, ServiceKeys } from '../../src/kit/browser-tools.ts';
+import type { PageReader, RunInfo, RunList, RunState, SpanReader } from '../../src/kit/browser-tools.ts';
 import { parsedRecord, visitRecords } from './run-records.ts';
 import type { Entry, ListKeys } from './types.ts';
 
@@ -40,6 +40,29 @@ export async function readRuns(list: ListKeys, service: string, query: RunsQuery
   });
   const { waiting = 0 } = counts;
   return { runs, counts: { ...counts, waiting: waiting + Math.max(0, total - totalOf(counts)) }, isComplete };
+}
+
+/** Reads the newest runs with the tag `NAME=VALUE`, and counts only these. Without a state: all. */
+export async function readTaggedRuns(
+  list: ListKeys,
+  values: PageReader['values'],
+  service: string,
+  tag: string,
+  query: RunsQuery,
+): Promise<CountedRuns> {
+  const reader = { ...spanReaderOf(list), values };
+  const [name = ''] = tag.split('=');
+  const { runs, hasMore } = await readPage(
+    [indexSource(reader, service, tag)],
+    (names) => readInfos(reader, service, names),
+    {
+      ...query,
+      tags: { [name]: tag.slice(name.length + 1) },
+    },
+  );
+  const counts: Partial<Record<RunState, number>> = {};
+  for (const { state } of runs) counts[state] = (counts[state] ?? 0) + 1;
+  return { runs, counts, isComplete: !hasMore };
 }
 
 export function spanReaderOf(list: ListKeys): SpanReader {

@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
-import { awaitedBeforeEnd, cellOfKey, readRun, shardOf } from '../../src/kit/browser-tools.ts';
+import { awaitedBeforeEnd, cellOfKey, readRun, shardOf, tagsText } from '../../src/kit/browser-tools.ts';
 import type { RunDescription } from '../../src/kit/browser-tools.ts';
 import { readerOf, staleList } from '../tab/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
@@ -146,6 +146,8 @@ function Details({ service, run }: { readonly service: string; readonly run: Run
           ))}
         </Fact>
       )}
+      <Text name="Tags" text={tagsText(run)} />
+      {run.progress !== undefined && <Value name="Progress" json={jsonText(run.progress, false)} />}
       {input !== null && <Value name="Input" json={jsonText(input, run.isInputShortened)} />}
       {result !== null && <Value name="Result" json={jsonText(result, false)} />}
       <Text name="Steps that the code no longer asked for" text={run.unusedSteps.join(', ') || null} />

@@ -1,4 +1,4 @@
-/** Search: runs by id, keys and locks by prefix, services and members by a part of their name. */
+/** Search: runs by id or tag, keys and locks by prefix, services and members by name. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
@@ -183,6 +183,11 @@ async function search(text: string, signal: AbortSignal): Promise<Results> {
         ? { icon: 'elections' as const, name, href: addressOf('elections', name) }
         : { icon: 'locks' as const, name, href: addressOf('locks', name) },
     ),
+    ...(text.includes('=') ? (flowProblems.value ?? []) : []).map(({ service }) => ({
+      icon: 'flows' as const,
+      name: `Runs with ${text} (${service})`,
+      href: addressOfParts('flows', [service], { tag: text }),
+    })),
   ];
   return { text, found, isIncomplete };
 }
