@@ -208,6 +208,16 @@ describe('PostgreSQL', needs('postgres'), () => {
     },
   );
 
+  test('a failed call writes into no later transaction, even from outside of its async context', async () => {
+    const pool = (await openPg(true)) as pg.Pool;
+    let failed!: pg.ClientBase;
+    await withFence(pool, HOLDER, (own) => ((failed = own), Promise.reject(OWN_ERROR))).catch(String);
+    // Like the callback of a socket.
+    const lateWrite = AsyncResource.bind(() => failed.query(INSERT, [1]));
+    await withFence(pool, HOLDER, () => expect(lateWrite()).rejects.toMatchObject({ code: 'ERR_CLOSED' }));
+    expect((await pool.query(ROWS)).rows).toEqual([]);
+  });
+
   test('after a throw, the callback of a cursor cannot write on a single client', async () => {
     const client = (await openPg(false)) as pg.Client;
     const late = Promise.withResolvers<unknown>();
