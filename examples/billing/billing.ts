@@ -27,8 +27,7 @@ function falseIfDeclined(error: unknown): false {
 
 export async function startBilling(options: ServiceOptions, urls: { bank: string; office: string }) {
   const billing = service('billing', options);
-  // One permit covers one request, so the steps retry, and the client does not.
-  const bank = billing.httpClient('bank', { url: urls.bank, retry: { attempts: 1 } });
+  const bank = billing.httpClient('bank', { url: urls.bank });
   const atBank = { irreversible: true, rateLimit: billing.rateLimit('bank', { limit: 50, interval: '1s' }) };
   const office = billing.httpClient('office', { url: urls.office });
 

@@ -22,6 +22,8 @@ export interface StepCalls {
   readonly running: Set<Promise<unknown>>;
   /** No write may be sent twice, not even by the retries of `httpClient`. */
   readonly isAtMostOnce: boolean;
+  /** Each attempt needs a permit, so `httpClient` leaves all retries to the step. */
+  readonly isLimited?: boolean;
   /** Aborts when the instance loses the shard of the run. */
   readonly signal: AbortSignal;
   /** Whether the run has gone on without the end of the last attempt. */

@@ -239,7 +239,8 @@ export class HttpClient {
     });
     const attempt = currentAttempt();
     const isRead = method === 'GET';
-    const attempts = !isRepeatable || (!isRead && attempt?.step.isAtMostOnce === true) ? 1 : this.#attempts;
+    const isSingle = attempt?.step.isLimited === true || (!isRead && attempt?.step.isAtMostOnce === true);
+    const attempts = !isRepeatable || isSingle ? 1 : this.#attempts;
     const send = (): Promise<HttpAnswer> =>
       this.#within(this.#timeoutMs, late, [signal, context.signal], (ends) =>
         this.#repeat({ isRepeatable, isRead, attempts }, ends, (ended) =>

@@ -23,7 +23,7 @@ const convert = ({ night, seller, cents, isUrgent }: PayoutV1): z.input<typeof P
 
 const { BANK_URL, OFFICE_URL, DATABASE_URL, WITHOUT_EARLIER } = process.env;
 const billing = service('billing', { db: await openDatabase(DATABASE_URL!) });
-const bank = billing.httpClient('bank', { url: BANK_URL!, retry: { attempts: 1 } });
+const bank = billing.httpClient('bank', { url: BANK_URL! });
 const atBank = { irreversible: true, rateLimit: billing.rateLimit('bank', { limit: 50, interval: '1s' }) };
 const office = billing.httpClient('office', { url: OFFICE_URL! });
 

@@ -97,6 +97,7 @@ export class AttemptLoop {
     this.#calls = {
       running: new Set(),
       isAtMostOnce: guard?.rules.attempts === 1 && guard.rules.effect !== 'none',
+      isLimited: rateLimit !== undefined,
       signal: this.#signal,
       isAbandoned: () => parts.control.isAbandoned || !isOwned(parts.owner.shard),
       report: (error) => parts.owner.context.report(error, { part: `flow ${parts.run.flow.name}`, key: parts.run.id }),

@@ -13,6 +13,7 @@ import { ServiceKeys } from '../../../../../src/kit/keys.ts';
 import { checkReplay } from '../../../../../src/testing/index.ts';
 import { testDirectory } from '../../../../support/temporary-directory.ts';
 import { fullestWindow } from '../../../rate-limit/permit-times.ts';
+import { newCluster, startShop } from '../../billing-app.ts';
 import { ID, LedgerWorld, type Code } from '../../ledger-world.ts';
 
 interface Tools {
@@ -191,6 +192,19 @@ test('a cancel during the commit of the start neither pays nor undoes, even afte
   end();
   await replace('a crash');
   expect(await after('100s')).toEqual(['cancelled', ['prepare']]);
+});
+
+test.each(['get', 'post'] as const)('httpClient sends one %s for each permit, also if it fails', async (method) => {
+  const cluster = await newCluster();
+  const times: number[] = [];
+  cluster.serve('bank.example', () => Response.json({}, { status: times.push(cluster.now) < 4 ? 503 : 200 }));
+  const app = await startShop(cluster, (shop) => {
+    const bank = shop.httpClient('bank', { url: 'https://bank.example' });
+    const rateLimit = shop.rateLimit('bank', { limit: 1, interval: '5s' });
+    shop.flow('pay', (run) => run.step('pay', async () => (await bank[method]('/pay')).status, { rateLimit }));
+  });
+  expect(await app.run((shop) => shop.execute({ name: 'pay' }, '1'))).toBe(200);
+  expect([times.length, fullestWindow(times, 5000)]).toEqual([4, 1]);
 });
 
 test('a waiting run keeps its slot', async () => {
