@@ -62,7 +62,7 @@ export function checkSchema(flow: string, schema: unknown): StandardSchema {
 export function nameOfFlow(flow: { readonly name: string }, service: string): string {
   if (typeof flow !== 'object' || flow === null) {
     const given = typeof flow === 'string' ? JSON.stringify(flow) : `a ${typeof flow}`;
-    throw invalidOption('flow', `must be what ${service}.flow(…) has returned, not ${given}`);
+    throw invalidOption('flow', `must be what ${service}.flow(…) has returned, or a contract { name }, not ${given}`);
   }
   const other = declarations.get(flow)?.service ?? service;
   if (other !== service)

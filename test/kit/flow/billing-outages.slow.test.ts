@@ -50,7 +50,7 @@ test('a run that comes back from its copy gets its tags and its progress again',
   before.crash();
   const app = await startShop(empty, code([], []), { db });
   await empty.advance('15s');
-  const { runs } = await app.run((shop) => shop.runs({ tags: { seller: 'ann' } }));
+  const { runs } = await app.run((shop) => shop.runs({ flow: 'pay', tags: { seller: 'ann' } }));
   expect(runs).toMatchObject([{ id: 'fine', state: 'waiting', progress: 'waiting' }]);
   expect(await keysOf(empty, 'x/')).toHaveLength(1);
 });

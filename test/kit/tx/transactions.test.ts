@@ -61,7 +61,9 @@ test('a transaction refuses to start what is no flow of its service', async () =
   const transactions = new Transactions(await contextWithDatabase(time), () => undefined);
   const other = service('accounting').flow('pay', () => 1);
   const start = (flow: unknown): Promise<void> => time.settle(transactions.tx((tx) => tx.start(flow as never, '1', 1)));
-  await expect(start('pay')).rejects.toThrow('flow must be what orders.flow(…) has returned, not "pay"');
+  await expect(start('pay')).rejects.toThrow(
+    'flow must be what orders.flow(…) has returned, or a contract { name }, not "pay"',
+  );
   await expect(start(() => 1)).rejects.toThrow('not a function');
   await expect(start(other)).rejects.toThrow('pay is a flow of accounting, and orders cannot run it');
 });

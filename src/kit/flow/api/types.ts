@@ -49,7 +49,8 @@ export interface FlowOptions<Db = unknown, Input = never, Checked = unknown> {
    * new. The run stores the converted input in place of the old one.
    *
    * @example
-   * shop.flow('pay', pay, { version: 2, migrate: { 1: (old) => ({ ...old, currency: 'EUR' }) } });
+   * const migrate = { 1: (old: object) => ({ ...old, currency: 'EUR' }) };
+   * shop.flow('pay', pay, { version: 2, earlier: { 1: payV1 }, migrate });
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- The type of an old input is often gone.
   readonly migrate?: Readonly<Record<number, (old: any) => Input>> | undefined;

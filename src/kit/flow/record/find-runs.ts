@@ -19,8 +19,8 @@ import { RunScan } from './run-scan.ts';
 
 /** Options of `service.runs`. A run must match all filters. */
 export interface RunsOptions {
-  /** A flow of the service, or its contract. */
-  readonly flow?: { readonly name: string } | undefined;
+  /** A flow of the service, its contract, or its name. */
+  readonly flow?: { readonly name: string } | string | undefined;
   readonly state?: RunState | undefined;
   /** Tags that the run must have. A value that is undefined or null is refused. */
   readonly tags?: Readonly<Record<string, string | number | boolean>> | undefined;
@@ -120,7 +120,7 @@ function queryOf(service: string, options: RunsOptions): PageQuery {
   if (!Number.isInteger(limit) || limit < 1 || limit > MAX_LIMIT)
     throw invalidOption('limit', `must be a whole number from 1 to ${MAX_LIMIT}`);
   return {
-    flow: flow === undefined ? undefined : nameOfFlow(flow, service),
+    flow: flow === undefined ? undefined : nameOfFlow(typeof flow === 'string' ? { name: flow } : flow, service),
     state,
     tags: tags === undefined ? undefined : checkTagFilter(tags),
     idPrefix: idPrefix === '' ? undefined : checkPart('idPrefix', idPrefix),
