@@ -74,9 +74,10 @@ export class ListModel {
   }
 
   #matching({ flow, state, tags = {}, idPrefix = '', since = 0, until = Infinity }: RunsOptions): ModelRun[] {
+    const name = typeof flow === 'object' ? flow.name : flow;
     const nameOf = (run: ModelRun): string => `${encodeURIComponent(run.flow)}/${encodeURIComponent(run.id)}`;
     return [...this.runs.values()]
-      .filter((run) => (flow === undefined || run.flow === flow.name) && (state === undefined || run.state === state))
+      .filter((run) => (name === undefined || run.flow === name) && (state === undefined || run.state === state))
       .filter((run) => run.id.startsWith(idPrefix) && run.startedAt! >= Number(since) && run.startedAt! < Number(until))
       .filter((run) => Object.keys(tags).every((name) => run.tags?.[name] === tags[name]))
       .toSorted((a, b) => b.startedAt! - a.startedAt! || (nameOf(a) < nameOf(b) ? -1 : 1));
