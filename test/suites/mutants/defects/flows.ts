@@ -68,10 +68,10 @@ export const flows = inArea('flows', [
   },
   {
     name: 'negative-sleep-throws',
-    file: 'src/kit/flow/run/calls/run-handle.ts',
+    file: 'src/kit/flow/run/waits/wait-limit.ts',
     about: '`sleep(due - Date.now())` works in a replay after that time.',
-    find: 'Number.isFinite(duration) ? 0 : duration;',
-    replace: 'Number.isFinite(duration) ? duration : duration;',
+    find: 'if (given < TIMESTAMP_MS)',
+    replace: 'if (given >= 0 && given < TIMESTAMP_MS)',
   },
   {
     name: 'wait-in-step-is-position',
@@ -83,7 +83,7 @@ export const flows = inArea('flows', [
   {
     name: 'elapsed-sleep-is-not-passed',
     file: 'src/kit/flow/run/replay/positions.ts',
-    about: '`if (ms > 0) await run.sleep(ms)` works in a replay after that time.',
+    about: 'A run of an early release may leave out a sleep whose time is over.',
     find: 'return this.unasked.has(name) && entry !== undefined && isElapsed(entry, now);',
     replace: 'return false;',
   },

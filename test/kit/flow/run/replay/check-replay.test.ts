@@ -39,6 +39,16 @@ test('a renamed step of an older version is named, although it holds no run', as
   expect(await reasonsOf(file, { work: inRow('charge', 'ship') })).toEqual([]);
 });
 
+test('a run that an early release has begun may leave out its elapsed sleep, unlike a later run', async () => {
+  const later = {
+    'sleep/until': { type: 'sleep', isOptional: false, after: 1, duration: 1500, order: 2, begun: 2 },
+    ship: { type: 'step', isOptional: false, order: 3, begun: 3 },
+  } as const;
+  const code = { work: inRow('charge', 'ship') };
+  expect(await reasonsOf(exportOf({ charge: OLDER, ...later }), code)).toEqual([]);
+  expect(await reasonsOf(exportOf({ ...CHARGED, ...later }), code)).toEqual([expect.stringContaining('sleep/until')]);
+});
+
 test('a renamed step behind the added steps of parallel branches leaves their skips unproven', async () => {
   const work: FlowCode['work'] = ({ step }) =>
     Promise.all(['pay', 'ship'].map((name) => step(`check ${name}`, { added: 'skip' }).then(() => step(name))));
