@@ -49,6 +49,13 @@ test('a run that an early release has begun may leave out its elapsed sleep, unl
   expect(await reasonsOf(exportOf({ ...CHARGED, ...later }), code)).toEqual([expect.stringContaining('sleep/until')]);
 });
 
+test('code that no longer asks for an open child neither continues nor ends the run', async () => {
+  const children = { flow: 'parcel', count: 1, ids: ['1'], call: 'c', digest: 'd', slotted: 1, swept: 1, checkAt: 0 };
+  const file = exportOf({ ...CHARGED, 'child%2Fparcel%2F1': { type: 'child', isOptional: false, children } });
+  for (const work of [inRow('charge', 'ship'), inRow('charge')])
+    expect(await reasonsOf(file, { work })).toEqual([expect.stringContaining('child/parcel/1')]);
+});
+
 test('a renamed step behind the added steps of parallel branches leaves their skips unproven', async () => {
   const work: FlowCode['work'] = ({ step }) =>
     Promise.all(['pay', 'ship'].map((name) => step(`check ${name}`, { added: 'skip' }).then(() => step(name))));
