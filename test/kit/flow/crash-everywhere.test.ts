@@ -74,9 +74,11 @@ async function order(shard: number, isPacked: boolean, deaths: readonly number[]
   const reports = owner.errors.map((error) => (error as Error).message);
   expect(isPacked ? [''] : ['', 'not packed'], context).toContain(reports.join());
   await cluster.run(Promise.all([owner.close(), caller.close()]));
-  const left = await cluster.run(cluster.client().keys({ prefix: 'kit/s/orders/' }));
+  const left = await cluster.run(cluster.client().keys({ prefix: 'kit/s/orders/', limit: 1000 }));
   const keys = left.entries.map(({ key }) => key).filter((key) => !/\/[dl]\//u.test(key));
-  expect(keys, context).toEqual([]);
+  // Each failed run keeps one key in the index, for as long as its result.
+  const failed = isPacked ? [] : left.entries.filter(({ key }) => key.includes('/d/'));
+  expect(keys, context).toEqual(failed.map(() => expect.stringContaining('/x/failed/')));
   return hasDiedEach;
 }
 
