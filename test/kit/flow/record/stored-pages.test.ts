@@ -160,7 +160,7 @@ test.each<[unknown, string]>([
   [{ tags: new Map([['customer', '1']]) }, 'tags must be an object'],
   [{ tags: null }, 'tags must be an object'],
   [{ tag: { customer: '1' } }, 'use tags'],
-  [{ flow: 'pay' }, 'flow must be'],
+  [{ flow: 7 }, 'flow must be'],
   [{ state: 'open' }, 'state must be one of'],
   [{ idPrefix: 4 }, 'idPrefix must be'],
   [{ since: '1h' }, 'since must be a Date'],
