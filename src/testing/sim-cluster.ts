@@ -289,7 +289,7 @@ export class SimCluster {
 
   /**
    * Passes a long time quickly. Each sleep, timeout, retry and scheduled time of the services in
-   * `startProcess` occurs at its own time, also if it is set on the way. The clocks jump over the
+   * `startProcess` occurs at its own time, even if it is set on the way. The clocks jump over the
    * idle time between them, in which no lease ends and `now` stands still.
    *
    * @example

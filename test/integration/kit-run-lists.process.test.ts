@@ -36,7 +36,7 @@ describe('PostgreSQL', needs('postgres'), () => {
     return shop;
   }
 
-  test('pages are those of the model, also if the database does not sort by bytes', async () => {
+  test('pages are those of the model, even if the database does not sort by bytes', async () => {
     await open('postgres').query(
       "create database icu template template0 encoding 'utf8' locale_provider icu icu_locale 'en'",
     );

@@ -98,7 +98,7 @@ test('a handler that a deploy adds learns of the runs that are held or stuck', a
   expect(ids.toSorted()).toEqual(['bug', 'keyless']);
 });
 
-test('a run that lacks its flow or version is a problem only if that outlasts a rolling deploy', async () => {
+test('a run that lacks its flow or version is a problem only if that lasts longer than a rolling deploy', async () => {
   const cluster = await newCluster();
   const flows: string[] = [];
   const app = await startShop(

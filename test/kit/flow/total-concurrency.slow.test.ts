@@ -8,7 +8,7 @@ import { newCluster, startShop, type Declare } from './billing-app.ts';
 
 const PAY: Flow<number, unknown> = { name: 'pay' };
 
-/** Counts the calls that are under way. Those of a process that has crashed end with `forget`. */
+/** Counts the calls that are under way. `crash` ends the calls of its process. */
 class Bank {
   readonly open = new Set<{ readonly by: Service }>();
   readonly calls: string[] = [];

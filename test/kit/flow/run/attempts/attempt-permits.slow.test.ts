@@ -194,7 +194,7 @@ test('a cancel during the commit of the start neither pays nor undoes, even afte
   expect(await after('100s')).toEqual(['cancelled', ['prepare']]);
 });
 
-test.each(['get', 'post'] as const)('httpClient sends one %s for each permit, also if it fails', async (method) => {
+test.each(['get', 'post'] as const)('httpClient sends one %s for each permit, even if it fails', async (method) => {
   const cluster = await newCluster();
   const times: number[] = [];
   cluster.serve('bank.example', () => Response.json({}, { status: times.push(cluster.now) < 4 ? 503 : 200 }));
