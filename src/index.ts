@@ -111,6 +111,7 @@ export type {
   TxnAnswer,
   TxnAnswerStep,
   TxnCompare,
+  TxnOptions,
   TxnRequest,
   TxnRequestStep,
   Watch,

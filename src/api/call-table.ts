@@ -18,7 +18,7 @@ export const DIRECT_CALLS = {
   delete: { number: 18, takes: ['kvKey'], options: 'write', isByHand: true, hasBytes: true },
   deleteRange: { number: 19, takes: ['span'], options: 'mutation', hasBytes: true },
   list: { number: 20, takes: [], options: 'list', isByHand: true, hasBytes: true },
-  txn: { number: 21, takes: ['txn'], options: 'mutation', hasBytes: true },
+  txn: { number: 21, takes: ['txn'], options: 'txn', hasBytes: true },
   compact: { number: 22, takes: ['revision'], options: 'mutation' },
   watch: { number: 23, takes: [], options: 'watch', isByHand: true, hasBytes: true },
   transferLeadership: { number: 25, takes: ['successor'], options: 'call' },

@@ -94,9 +94,17 @@ export type TxnAnswerStep =
 
 /** Result of `txn`. `succeeded` is true if all conditions held and `then` ran. */
 export interface TxnAnswer extends Written {
+  /** @internal Present after a local read, which may lack newer writes. */
+  readonly isLocal?: true;
   readonly succeeded: boolean;
   /** One response for each step of the branch that ran, in order. */
   readonly responses: readonly TxnAnswerStep[];
+}
+
+/** Options of `node.txn`. */
+export interface TxnOptions extends MutationOptions {
+  /** @internal As in `ReadOptions`, for a transaction that has only gets and no `once`. */
+  readonly minRevision?: number | undefined;
 }
 
 // Watches.
@@ -432,7 +440,7 @@ export interface Coordination {
    * Runs a transaction. Rejects ERR_INVALID_ARGUMENT for more than 128 steps or a key written
    * twice, ERR_LEASE_NOT_FOUND, ERR_QUOTA.
    */
-  txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer>;
+  txn(request: TxnRequest, options?: TxnOptions): Promise<TxnAnswer>;
   /**
    * Resolves when the watch is active: it delivers every later write. Rejects ERR_COMPACTED,
    * ERR_INVALID_ARGUMENT.

@@ -357,6 +357,12 @@ export interface ReadOptions extends CallOptions {
    * newest revision.
    */
   readonly revision?: number | undefined;
+  /**
+   * @internal Asks for a local read (ADR 0114): a member that follows the log closely and has
+   * applied this revision reads its own state, without a round trip to the leader. Otherwise the
+   * read is linearizable. It has no effect beside `consistency`, or at a member of 0.10.0.
+   */
+  readonly minRevision?: number | undefined;
 }
 
 /** Options of `node.list`: the keys with `prefix`, or those in [start, end). */
@@ -413,6 +419,8 @@ export interface GetAnswer {
 /** One page of `node.list`. `count` is the number of keys on all pages. */
 export interface ListAnswer {
   readonly revision: number;
+  /** @internal Present after a local read, which may lack newer writes. */
+  readonly isLocal?: true;
   readonly entries: readonly (KvEntry | KeyEntry)[];
   readonly count: number;
   readonly nextCursor: string | null;

@@ -588,8 +588,10 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     return this.close();
   }
 
-  #read<T>(options: Omit<CallOptions, 'once'>, send: Send<T>): Promise<T> {
-    return this.#context.caller.run('read', runOptions(options), send);
+  #read<T>(options: ReadOptions, send: Send<T>): Promise<T> {
+    const { minRevision } = options;
+    const run = runOptions(options);
+    return this.#context.caller.run('read', minRevision === undefined ? run : { ...run, minRevision }, send);
   }
 
   #write<T>(options: CallOptions, send: Send<T>): Promise<T> {
@@ -648,7 +650,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
 }
 
 const SPAN = { prefix: GUARD, start: 1, end: 1 } as const;
-const READ = { ...CALL, consistency: 1, revision: 1 } as const;
+const READ = { ...CALL, consistency: 1, revision: 1, minRevision: 1 } as const;
 const LIST = { ...READ, ...SPAN, limit: 1, cursor: 1 } as const;
 const WRITE = { ...CALL, condition: GUARD, prev: 1 } as const;
 

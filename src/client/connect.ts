@@ -5,6 +5,7 @@ import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
 import { firstToken, splitLists } from '../base/user-input.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { Batcher } from './transport/batcher.ts';
+import { realImmediate } from './transport/builtin.ts';
 import { checkedTransport } from './transport/cluster-check.ts';
 import { defaultFetch } from './transport/default-fetch.ts';
 import { judgeForeignAnswer } from './transport/foreign-answer.ts';
@@ -114,6 +115,8 @@ export function openEndpoints(
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
       : new FetchTransport(endpoint, {
+          // A browser asks whether it may send their header, and a member of 0.10.0 would refuse.
+          hasLocalReads: realImmediate !== undefined,
           fetch: traced(send),
           token,
           environment,

@@ -167,6 +167,8 @@ export interface ReadOptions extends Omit<CallOptions, 'once'> {
    * (`details.compactRevision`) if the revision is no longer kept.
    */
   readonly revision?: number | undefined;
+  /** @internal Reads at this revision or a later one, if possible without a round trip. */
+  readonly minRevision?: number | undefined;
 }
 
 /**

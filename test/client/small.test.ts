@@ -76,6 +76,7 @@ test('outside of src/client only the call table, limits and small helpers are lo
     'src/api/call-timing.ts',
     'src/api/client-limits.ts',
     'src/api/members.ts',
+    'src/api/min-revision.ts',
     'src/api/regular-calls.ts',
     'src/api/shard-failures.ts',
     'src/api/shared-leases.ts',

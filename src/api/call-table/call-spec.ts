@@ -12,6 +12,7 @@ import type {
   Leases,
   LockOptions,
   Locks,
+  TxnOptions,
   TxnRequest,
   WatchOptions,
 } from '../coordination.ts';
@@ -114,6 +115,7 @@ export interface OptionTypes {
   readonly write: WriteOptions;
   readonly list: ListOptions;
   readonly watch: WatchOptions;
+  readonly txn: TxnOptions;
   readonly nestedTxn: MutationOptions & StateOptions;
   readonly grant: GrantOptions;
   readonly renew: OptionsOf<Leases['renew']>;

@@ -51,6 +51,7 @@ class PendingAttempt implements Attempt {
   readonly internal: boolean;
   inflow: Inflow | undefined;
   prefersBatch = false;
+  minRevision: number | undefined;
   onResend: (() => void) | undefined;
   /** Time up to which an answer that is arriving extends the limit of the attempt. */
   deadline = 0;
@@ -100,6 +101,8 @@ export class Caller {
   #isClosed = false;
   /** Last error in opening a session, null if unknown. */
   #sessionFailure: KvorumError | null = null;
+  /** Revision of the newest write that has had a response. Local reads must have reached it. */
+  #writtenRevision = 0;
   #clusterReadAt = -Infinity;
   #streamsProbedAt = -Infinity;
 
@@ -131,6 +134,7 @@ export class Caller {
     this.#throwIfClosed(options);
     throwIfAborted(options.signal);
     const call = new OpenCall(this, kind, options);
+    const writtenBefore = this.#writtenRevision;
     try {
       for (;;) {
         if (call.needsSlot) {
@@ -161,6 +165,8 @@ export class Caller {
           const result = await race.run();
           call.isOpen = false;
           this.hasAnswered = true;
+          // The response to a repeated idempotency key has an old revision.
+          if (kind === 'write') this.#noteWrite(result, call.key ? null : writtenBefore);
           options.onAnswer?.(race.last);
           this.#probeStreams(race.last);
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
@@ -183,6 +189,16 @@ export class Caller {
     }
   }
 
+  /**
+   * A write that began after another has ended has no lower revision, unless the cluster is a new
+   * one. The client then adopts the lower revision, since no member would reach the higher one.
+   */
+  #noteWrite(answer: unknown, before: number | null): void {
+    const { revision } = (answer ?? {}) as { readonly revision?: number };
+    if (revision === undefined) return;
+    if (revision > this.#writtenRevision || before === this.#writtenRevision) this.#writtenRevision = revision;
+  }
+
   #waitInQueue<T>(call: OpenCall, onTimeout: () => Error, start: (attempt: Attempt) => Promise<T>): Promise<T> {
     const { leftMs, options } = call;
     const attempt = new PendingAttempt(leftMs, null, options.internal === true);
@@ -203,6 +219,7 @@ export class Caller {
       const attempt = new PendingAttempt(call.attemptMs, call.key ?? slot?.once() ?? null, options.internal === true);
       attempt.deadline = call.deadline;
       attempt.prefersBatch = options.prefersBatch === true;
+      if (options.minRevision !== undefined) attempt.minRevision = Math.max(options.minRevision, this.#writtenRevision);
       attempt.onResend = () => (call.isUncertain = true);
       // The late answer to another call may come after this attempt was sent.
       attempt.extraMs = () => limitMs(this.#hedging.slow === to) - budgetMs;

@@ -43,6 +43,11 @@ export interface RunOptions extends RaceTiming {
   readonly isRenewal?: boolean;
   /** See `Attempt.prefersBatch`. */
   readonly prefersBatch?: boolean;
+  /**
+   * Makes a read of keys local. It has this revision, and each write of keys that the client has
+   * had a response to, but it may lack newer writes.
+   */
+  readonly minRevision?: number | undefined;
   /** The call opens a stream. */
   readonly isStream?: boolean;
   /** Takes the answer of an attempt that has lost its race, if that holds a resource. */

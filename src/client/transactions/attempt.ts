@@ -100,6 +100,7 @@ export class Attempt implements KitAttempt {
   #failure: { readonly error: unknown } | null = null;
   /** Record of `once` that an earlier call has left. */
   #found: StoredRecord | null = null;
+  #hasFailedRead = false;
   #writtenBytes = 0;
   /** Reads of `tx` that have not ended. */
   #openReads = 0;
@@ -119,6 +120,18 @@ export class Attempt implements KitAttempt {
 
   get snapshot(): Snapshot {
     return (this.#snapshot ??= this.#openSnapshot());
+  }
+
+  /** The attempt has read a local snapshot, so its outcome is not confirmed yet. */
+  get isLocal(): boolean {
+    return this.#snapshot?.isLocal === true;
+  }
+
+  /** Whether the attempt would have read the same from `later`. A failed read proves nothing. */
+  async isCurrentIn(later: Snapshot): Promise<boolean> {
+    if (this.#hasFailedRead) return false;
+    // If a read of `later` fails, the next attempt repeats it, and gets its error.
+    return await this.snapshot.isCurrentIn(later, this.keys, this.ranges.values()).catch(() => false);
   }
 
   /** Whether the attempt has read nothing but this snapshot. */
@@ -221,13 +234,21 @@ export class Attempt implements KitAttempt {
     }
   }
 
-  async find(given: string, isUnlikely = false): Promise<string | null> {
+  has(key: string): Promise<boolean> {
+    return this.#find(key, false, true).then((text) => text !== null);
+  }
+
+  find(key: string, isUnlikely = false): Promise<string | null> {
+    return this.#find(key, isUnlikely, false);
+  }
+
+  async #find(given: string, isUnlikely: boolean, isOfExistence: boolean): Promise<string | null> {
     const key = this.#fullKey(given);
     const written = this.#pending(key);
     if (isPut(written)) return written.text;
     const known = this.snapshot.peek(key);
     const entry = known === undefined && !isUnlikely ? await this.#waitFor(this.snapshot.get(key)) : (known ?? null);
-    this.checks.getOrInsert(key, { entry, isOfExistence: true });
+    if (!isOfExistence || !this.checks.has(key)) this.checks.set(key, { entry, isOfExistence });
     return entry === null ? null : (textOf(entry.value) ?? '');
   }
 
@@ -424,6 +445,7 @@ export class Attempt implements KitAttempt {
     try {
       return await reading;
     } catch (error) {
+      this.#hasFailedRead = true;
       this.isObsolete ||= isObsolete(error);
       throw error;
     } finally {

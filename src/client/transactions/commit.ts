@@ -109,8 +109,9 @@ export class Commit {
     for (const key of keys) if (!this.#keys.has(key)) count++;
     for (const name of ranges.keys()) if (!this.#ranges.has(name)) count++;
     for (const [key, { entry }] of checks) {
-      // An earlier attempt has taken the key as missing, and this one has read it.
-      if (entry !== null && this.#checks.get(key)?.entry === null) return false;
+      // One attempt has taken the key as missing, and another has read it.
+      const earlier = this.#checks.get(key);
+      if (earlier !== undefined && (entry === null) !== (earlier.entry === null)) return false;
     }
     for (const [key, { bytes }] of writes) {
       const before = this.writes.get(key)?.bytes ?? 0;

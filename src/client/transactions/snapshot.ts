@@ -1,9 +1,13 @@
 /**
  * Snapshot reads keys and ranges at one revision, and each of them once.
  *
- * Its first request is linearizable, and chooses the revision. That request waits for the end of
- * the turn of the event loop, so that one request serves all transactions that begin together.
- * Later requests name the revision, so any member that has reached it may respond.
+ * Its first request chooses the revision. That request waits for the end of the turn of the event
+ * loop, so that one request serves all transactions that begin together. Later requests name the
+ * revision, so any member that has reached it may respond.
+ *
+ * The first request is linearizable, or else a local read of the member's own state, which needs no
+ * round trip to the leader. A local snapshot may lack the newest writes, so no outcome may rest on
+ * it until a commit or `isCurrentIn` has confirmed what was read.
  */
 import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/client-limits.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
@@ -39,7 +43,10 @@ export function isObsolete(error: unknown): boolean {
 export class Snapshot {
   /** Null until the first response. */
   revision: number | null = null;
+  /** A member has chosen the revision from its own state. */
+  isLocal = false;
   readonly #caller: Calls;
+  readonly #mayBeLocal: boolean;
   /** Latest deadline of the transactions that read here. */
   #deadline = 0;
   readonly #entries = new Map<string, RawEntry | null>();
@@ -51,8 +58,9 @@ export class Snapshot {
   /** Request that is choosing the revision. Never rejects. */
   #choosing: Promise<unknown> | null = null;
 
-  constructor(caller: Calls) {
+  constructor(caller: Calls, mayBeLocal = false) {
     this.#caller = caller;
+    this.#mayBeLocal = mayBeLocal;
   }
 
   /** No request was sent yet, so the revision will be recent enough for a new transaction. */
@@ -65,8 +73,9 @@ export class Snapshot {
   }
 
   /** Takes the revision and the entries from the response to a `txn` that has read `keys`. */
-  take(keys: readonly string[], { revision, responses }: TxnAnswer): this {
+  take(keys: readonly string[], { revision, responses, isLocal }: TxnAnswer): this {
     this.revision = revision;
+    this.isLocal = isLocal === true;
     this.#firstKeys = null;
     for (const [at, key] of keys.entries()) {
       this.#entries.set(key, (responses[at] as { readonly get: RawEntry | null }).get);
@@ -105,6 +114,26 @@ export class Snapshot {
     }
   }
 
+  /** Whether `later` has the same entries as were read here for these keys and ranges. */
+  async isCurrentIn(later: Snapshot, keys: Iterable<string>, ranges: Iterable<ListedRange>): Promise<boolean> {
+    const comparisons: Promise<boolean>[] = [];
+    for (const key of keys) {
+      const entry = this.peek(key);
+      if (entry !== undefined) comparisons.push(later.get(key).then((now) => now?.modRevision === entry?.modRevision));
+    }
+    for (const range of ranges) comparisons.push(later.#hasPage(range, this.#pages.get(range.name)!));
+    return (await Promise.all(comparisons)).every(Boolean);
+  }
+
+  /** A page that has all keys of its range also tells that there are no others. */
+  async #hasPage(range: ListedRange, { entries, count }: Page): Promise<boolean> {
+    const { length } = entries;
+    const own = await this.list(range, 1, count === length ? length : length - 1);
+    const isSame = ({ key, modRevision }: RawEntry, at: number): boolean =>
+      key === entries[at]!.key && modRevision === entries[at]!.modRevision;
+    return own.length === length && own.every(isSame);
+  }
+
   async #get(key: string): Promise<RawEntry | null> {
     if (this.isOpen) this.#firstKeys!.push(key);
     if (this.revision === null) await (this.#first ??= this.#readFirstKeys());
@@ -134,6 +163,7 @@ export class Snapshot {
     const answer = await this.#read(async (at) => {
       const listed = await this.#send((transport, attempt) => transport.list({ ...span, limit, ...at }, attempt));
       this.revision ??= listed.revision;
+      this.isLocal ||= listed.isLocal === true;
       return listed;
     });
     page.entries.push(...(answer.entries as readonly RawEntry[]));
@@ -173,11 +203,12 @@ export class Snapshot {
 
   /** A shared read lasts as long as its most patient caller, which may come during the read. */
   async #send<T>(send: Send<T>): Promise<T> {
+    const minRevision = this.#mayBeLocal && this.revision === null ? 0 : undefined;
     for (;;) {
       const deadline = this.#deadline;
       const timeoutMs = Math.max(1, deadline - this.#caller.environment.now());
       try {
-        return await this.#caller.run('read', { timeoutMs, prefersBatch: true }, send);
+        return await this.#caller.run('read', { timeoutMs, prefersBatch: true, minRevision }, send);
       } catch (error) {
         if (this.#deadline === deadline || !KvorumError.is(error) || !isTransient(error)) throw error;
       }

@@ -87,9 +87,11 @@ export interface KitAttempt {
   writeFor(run: string): void;
   /** Whether so many further keys and written bytes stay within the limits of a transaction. */
   hasRoom(keys: number, bytes: number): boolean;
+  /** Whether a key exists. Only its creation or deletion is a conflict. */
+  has(key: string): Promise<boolean>;
   /**
-   * Resolves with the text of a key, or null. Only its creation or deletion is a conflict. If
-   * `isUnlikely`, a key that was not read yet is taken as missing, which the commit then checks.
+   * Resolves with the text of a key, or null. If `isUnlikely`, a key that was not read yet is taken
+   * as missing, which the commit then checks.
    */
   find(key: string, isUnlikely?: boolean): Promise<string | null>;
   putText(key: string, text: string): void;

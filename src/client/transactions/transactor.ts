@@ -9,7 +9,11 @@
  * A function in a group may throw "sold out" because of a write that is never committed. So no
  * caller gets an outcome, not even its own error, before the commit of its group has succeeded.
  * Only a group without writes needs no commit. Invariant: the revision of its snapshot was chosen
- * after each of its calls began.
+ * linearizably, after each of its calls began.
+ *
+ * A first attempt reads a local snapshot, because its commit checks all its reads anyway. So an
+ * order takes one round trip between members. An attempt that has no commit, because it only reads
+ * or throws, is confirmed by one linearizable read instead (ADR 0114).
  *
  * Additions do not conflict with each other, so they do not wait for each other. Additions that are
  * ready together share a commit, and their functions need not run again.
@@ -60,8 +64,8 @@ export class Transactor {
   readonly #protection: LoserProtection;
   /** Keys and ranges of the last conflicts. */
   readonly #contended: RecentNames;
-  /** Snapshot of the first attempts that begin now. */
-  #snapshot: Snapshot | null = null;
+  /** Snapshots that calls share, as long as these have sent no request. */
+  readonly #snapshots: { local?: Snapshot; linearizable?: Snapshot } = {};
   #count = 0;
 
   constructor(caller: Calls) {
@@ -122,12 +126,15 @@ export class Transactor {
 
   /** Makes the first attempt, which shows the keys of a call. Never rejects. */
   async #begin(call: Call): Promise<void> {
-    const attempt = new Attempt(this.#clock, call, () => {
-      if (this.#snapshot?.isOpen !== true) this.#snapshot = new Snapshot(this.#caller);
-      this.#snapshot.extendTo(call.deadline);
-      return this.#snapshot;
-    });
+    let attempt = new Attempt(this.#clock, call, () => this.#snapshotFor(call, 'local'));
     await runAttempt(call, attempt);
+    if (attempt.isLocal && attempt.writes.size === 0 && !isAnswered(call)) {
+      const later = this.#snapshotFor(call, 'linearizable');
+      if (!(await attempt.isCurrentIn(later)) && !isAnswered(call)) {
+        attempt = new Attempt(this.#clock, call, () => later);
+        await runAttempt(call, attempt);
+      }
+    }
     if (isAnswered(call)) return;
     if (attempt.isObsolete) return this.#dispatch([call]);
     if (attempt.writes.size === 0) return answerCommitted(call, null);
@@ -150,6 +157,13 @@ export class Transactor {
       const problem = `${MAX_CALLS_OF_KEY} transactions are waiting for ${JSON.stringify(call.contended)}`;
       call.answer({ error: overloaded(problem, MAX_CALLS_OF_KEY) });
     }
+  }
+
+  #snapshotFor({ deadline }: Call, kind: 'local' | 'linearizable'): Snapshot {
+    let snapshot = this.#snapshots[kind];
+    if (snapshot?.isOpen !== true) this.#snapshots[kind] = snapshot = new Snapshot(this.#caller, kind === 'local');
+    snapshot.extendTo(deadline);
+    return snapshot;
   }
 
   /** Puts calls that must run again into groups, or behind the groups that they conflict with. */
@@ -298,6 +312,12 @@ export class Transactor {
   /** Answers the calls of a group, or puts them back. Returns a snapshot for an immediate retry. */
   async #commit(group: Group, commit: Commit): Promise<Snapshot | null> {
     const { calls } = group;
+    const { isLocal } = commit.snapshot;
+    if (isLocal && commit.writes.size === 0) {
+      // The call with the writes has left the group, so no commit would confirm the others.
+      for (const call of calls) putBack(call);
+      return null;
+    }
     const sentAt = this.#environment.now();
     const conflicts = Math.max(0, ...calls.map((call) => call.conflicts)) + 1;
     // A shared request lasts as long as its most patient caller.
@@ -323,7 +343,7 @@ export class Transactor {
       if (conflicts % CONFLICTS_IN_A_ROW !== 0 || splitOffLosers(group, conflict)) return conflict.snapshot;
       await this.#backOff(sentAt);
     } catch (error) {
-      failOrHalve(calls, error);
+      failOrHalve(calls, error, isLocal);
     }
     return null;
   }
@@ -420,12 +440,16 @@ function splitOffLosers(group: Group, { snapshot, changed }: Conflict): boolean 
   return true;
 }
 
-/** Fails the calls of a commit. If it was refused, smaller groups find the call at fault. */
-function failOrHalve(calls: readonly Call[], error: unknown): void {
+/**
+ * Fails the calls of a commit. If it was refused, smaller groups find the call at fault. A refusal
+ * checks no condition, so after a local read it may be due to an old value.
+ */
+function failOrHalve(calls: readonly Call[], error: unknown, isLocal: boolean): void {
   const isKnown = KvorumError.is(error);
   const isRefusal = isKnown && error.outcome === 'none' && !isTransient(error);
   for (const call of calls) {
-    if (isRefusal && calls.length > 1) {
+    if (isRefusal && isLocal) putBack(call);
+    else if (isRefusal && calls.length > 1) {
       call.maxGroup = calls.length >> 1;
       putBack(call);
     } else call.answer({ error: isKnown && !mayHaveEffect(call) ? withOutcome(error, 'none') : error });

@@ -66,6 +66,8 @@ export interface Attempt {
   inflow?: Inflow | undefined;
   /** The attempt may share a request with others, unless the client has `batch: false`. */
   readonly prefersBatch?: boolean;
+  /** Makes `get`, `list` or a `txn` of gets a local read: see `ReadOptions` of a node. */
+  readonly minRevision?: number | undefined;
   /** Called before a transport sends the attempt a second time. The first may have taken effect. */
   readonly onResend?: (() => void) | undefined;
 }

@@ -18,6 +18,7 @@ import {
   type BatchedCall,
   type BatchedOperation,
 } from '../../api/batch.ts';
+import { MIN_REVISION_HEADER } from '../../api/min-revision.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import type { Attempt } from './api.ts';
 import { builtin, realImmediate } from './builtin.ts';
@@ -132,6 +133,10 @@ export class Batcher {
       accept: 'application/json',
       'content-type': 'application/json',
       ...(authorization !== undefined && { authorization }),
+      // The header holds for all calls. Local reads have a lane of their own.
+      ...(first.attempt.minRevision !== undefined && {
+        [MIN_REVISION_HEADER]: String(Math.max(...calls.map(({ attempt }) => attempt.minRevision!))),
+      }),
     };
     const timeoutMs = Math.max(...calls.map(({ attempt }) => attempt.timeoutMs));
     const query = `?${first.operation === 'releaseLock' ? 'priority=true&' : ''}timeout=${timeoutMs}`;
@@ -197,19 +202,18 @@ export class Batcher {
 }
 
 /**
- * A batch has one token, and takes as long as its slowest call. So a stale read shares none with a
- * call that needs the leader, a read none with a write, and a release none with a call that a busy
- * node holds back.
+ * A batch has one token, and takes as long as its slowest call. So a stale or local read shares
+ * none with a call that needs the leader, a read none with a write, and a release none with a call
+ * that a busy node holds back.
  */
-function laneOf({ operation, path, init }: Call): string {
-  const isRead = operation === 'getKey';
-  const kind =
-    isRead && path.includes('consistency=stale')
-      ? 'stale'
-      : isRead || operation === 'releaseLock'
-        ? operation
-        : 'write';
-  return kind + ((init.headers as HeaderFields)['authorization'] ?? '');
+function laneOf(call: Call): string {
+  return kindOf(call) + ((call.init.headers as HeaderFields)['authorization'] ?? '');
+}
+
+function kindOf({ operation, path, attempt }: Call): string {
+  if (attempt.minRevision !== undefined) return 'local';
+  if (operation === 'getKey') return path.includes('consistency=stale') ? 'stale' : 'read';
+  return operation === 'releaseLock' ? 'release' : 'write';
 }
 
 /** Returns the targets of the locks that several of these calls acquire. */

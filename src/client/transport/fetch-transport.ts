@@ -118,6 +118,7 @@ export class FetchTransport extends ShardRequests implements ClientTransport {
       entries: array(answer, 'entries').map(listed),
       count: number(answer, 'count'),
       nextCursor: stringOrNull(answer, 'nextCursor'),
+      ...(answer['isLocal'] === true && { isLocal: true }),
     };
   }
 

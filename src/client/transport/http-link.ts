@@ -1,4 +1,5 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
+import { MIN_REVISION_HEADER } from '../../api/min-revision.ts';
 import type { ClientEnvironment } from '../../base/environment.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
@@ -25,6 +26,8 @@ export interface HttpLinkOptions<A = HttpAnswer> {
   readonly fetch: SendRequest<A>;
   /** Takes the place of `fetch` for a call that may go in a batch, and otherwise returns null. */
   readonly batch?: ((path: string, init: RequestInit, attempt: Attempt) => Promise<A> | null) | undefined;
+  /** Sends `Attempt.minRevision`. Otherwise such a read is linearizable. */
+  readonly hasLocalReads?: boolean;
   /** Bearer token; null for none. */
   readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
@@ -66,14 +69,16 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
   readonly #token: HttpLinkOptions['token'];
   readonly #judge: HttpLinkOptions<A>['judge'];
   readonly #batch: HttpLinkOptions<A>['batch'];
+  readonly #hasLocalReads: boolean;
 
-  constructor(base: string, { fetch, token, environment, judge, batch }: HttpLinkOptions<A>) {
+  constructor(base: string, { fetch, token, environment, judge, batch, hasLocalReads = false }: HttpLinkOptions<A>) {
     this.base = base;
     this.environment = environment;
     this.#fetch = fetch;
     this.#token = token;
     this.#judge = judge;
     this.#batch = batch;
+    this.#hasLocalReads = hasLocalReads;
   }
 
   currentToken(): string | null {
@@ -103,7 +108,8 @@ export class HttpLink<A extends HttpAnswer = HttpAnswer> {
     if (json !== undefined) headers['content-type'] = 'application/json';
     const token = this.currentToken();
     if (token !== null) headers['authorization'] = `Bearer ${token}`;
-    const { once, timeoutMs } = attempt;
+    const { once, timeoutMs, minRevision } = attempt;
+    if (minRevision !== undefined && this.#hasLocalReads) headers[MIN_REVISION_HEADER] = String(minRevision);
     if (once !== null && method !== 'GET') {
       if ('key' in once) {
         headers['idempotency-key'] = once.key;

@@ -129,6 +129,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     }
     if (isGiven(revision)) options.revision = revision;
     if (isGiven(consistency)) options.consistency = consistency;
+    if (attempt.minRevision !== undefined) options.minRevision = attempt.minRevision;
     return this.on(attempt, (node) => node.get(key, options));
   }
 
@@ -145,13 +146,15 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
 
   list(request: ListRequest, attempt: Attempt): Promise<ListAnswer> {
     // With the signal, a node does not send a large page that nobody waits for.
-    const { timeoutMs, signal } = attempt;
+    const { timeoutMs, signal, minRevision } = attempt;
     const given = Object.fromEntries(Object.entries(request).filter(([, value]) => isGiven(value)));
-    return this.on(attempt, (node) => node.list({ ...given, timeoutMs, signal }));
+    return this.on(attempt, (node) => node.list({ ...given, timeoutMs, signal, minRevision }));
   }
 
   txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {
-    return this.on(attempt, (node) => node.txn(request, mutation(attempt)));
+    const { minRevision } = attempt;
+    const options = minRevision === undefined ? mutation(attempt) : { ...mutation(attempt), minRevision };
+    return this.on(attempt, (node) => node.txn(request, options));
   }
 
   compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {

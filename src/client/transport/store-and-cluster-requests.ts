@@ -51,6 +51,7 @@ export class StoreAndClusterRequests {
       revision: number(answer, 'revision'),
       succeeded: boolean(answer, 'succeeded'),
       responses: array(answer, 'responses').map(txnAnswerStep),
+      ...(answer['isLocal'] === true && { isLocal: true }),
     };
   }
 

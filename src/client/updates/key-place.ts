@@ -1,7 +1,9 @@
 /** A key of the cluster as the place of a value, and `client.update`. */
 import { txnUploadMs } from '../../api/call-timing.ts';
+import { isTransient } from '../../base/retry.ts';
 import { checkFunction, invalidOption, KvorumError } from '../../errors.ts';
 import { byteKeyOf, byteKeyOfText, bytesOfByteKey, textOfByteKey } from '../bytes.ts';
+import type { RunOptions } from '../calls/open-call.ts';
 import { checkType, runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
@@ -58,17 +60,32 @@ export class KeyPlace implements ValuePlace {
     this.#shard = shard;
   }
 
-  async read(timeoutMs: number): Promise<StoredValue> {
-    const { entry } = await this.store.caller.run('read', { timeoutMs, prefersBatch: true }, (transport, attempt) =>
+  read(timeoutMs: number): Promise<StoredValue> {
+    return this.#read({ timeoutMs });
+  }
+
+  /** The commit checks the value, so a local read will do, without a round trip to the leader. */
+  async write(changes: Changes, guess: StoredValue | null): Promise<WriteResult> {
+    const before = guess ?? (await this.#read({ timeoutMs: changes.timeoutMs(), minRevision: 0 }));
+    const next = await changes.apply(before);
+    if (next === undefined) return { conflict: before };
+    try {
+      return await this.#replace(before, next, changes.timeoutMs());
+    } catch (error) {
+      if (!KvorumError.is(error) || error.outcome !== 'none' || isTransient(error)) throw error;
+      // A refusal checks no condition, so it may be due to an old value.
+      const current = await this.read(changes.timeoutMs());
+      if (current.revision !== before.revision) return { conflict: current };
+      if (error.code === 'ERR_TOO_LARGE') return { refusal: error };
+      throw error;
+    }
+  }
+
+  async #read(options: RunOptions): Promise<StoredValue> {
+    const { entry } = await this.store.caller.run('read', { ...options, prefersBatch: true }, (transport, attempt) =>
       transport.get({ key: this.#key }, attempt),
     );
     return storedOf(entry);
-  }
-
-  async write(changes: Changes, guess: StoredValue | null): Promise<WriteResult> {
-    const before = guess ?? (await this.read(changes.timeoutMs()));
-    const next = await changes.apply(before);
-    return next === undefined ? { conflict: before } : await this.#replace(before, next, changes.timeoutMs());
   }
 
   /** If `next` is null, this only confirms that `before` is still stored. */
@@ -80,20 +97,15 @@ export class KeyPlace implements ValuePlace {
       then: next === null ? [] : [stepOf(key, next)],
       else: [{ get: { key } }],
     };
-    try {
-      const { succeeded, revision, responses } = await this.store.caller.run(
-        'write',
-        { timeoutMs, extraMs: txnUploadMs(request), prefersBatch: true },
-        (transport, attempt) => transport.txn(request, attempt),
-      );
-      if (succeeded && next === null) return { confirmed: before };
-      if (succeeded) return { written: { ...next!, revision: next!.bytes === null ? 0 : revision } };
-      const conflict = storedOf((responses[0] as { readonly get: RawEntry | null }).get);
-      if (shard === null || conflict.revision !== before.revision) return { conflict };
-    } catch (error) {
-      if (KvorumError.is(error, 'ERR_TOO_LARGE') && error.outcome === 'none') return { refusal: error };
-      throw error;
-    }
+    const { succeeded, revision, responses } = await this.store.caller.run(
+      'write',
+      { timeoutMs, extraMs: txnUploadMs(request), prefersBatch: true },
+      (transport, attempt) => transport.txn(request, attempt),
+    );
+    if (succeeded && next === null) return { confirmed: before };
+    if (succeeded) return { written: { ...next!, revision: next!.bytes === null ? 0 : revision } };
+    const conflict = storedOf((responses[0] as { readonly get: RawEntry | null }).get);
+    if (shard === null || conflict.revision !== before.revision) return { conflict };
     throw new KvorumError(
       'ERR_SHARD_LOST',
       `shard ${shard.number} of ${JSON.stringify(shard.space)} was taken by the cluster`,

@@ -138,8 +138,13 @@ export const DeleteAnswer = Type.Object({
   prev: Type.Optional(nullable(Type.Ref('#/components/schemas/Entry'))),
 });
 
+const isLocal = Type.Optional(
+  Type.Boolean({ description: 'True if Kvorum-Min-Revision has let the member read its own state' }),
+);
+
 export const ListAnswer = Type.Object({
   revision: revision('Revision that the list is of'),
+  isLocal,
   entries: Type.Array(Type.Union([Type.Ref('#/components/schemas/Entry'), Type.Ref('#/components/schemas/KeyEntry')])),
   count: count('All keys of the range at that revision, also those on other pages'),
   nextCursor: nullable(Type.String({ description: 'Opaque; null on the last page' })),
@@ -257,6 +262,7 @@ const entryOrKey = Type.Union([entry, Type.Ref('#/components/schemas/KeyEntry')]
 export const TxnAnswer = Type.Object({
   succeeded: Type.Boolean({ description: 'True when every condition held' }),
   revision: revision('Revision of the writes; the current one if nothing was written'),
+  isLocal,
   responses: Type.Array(
     Type.Union([
       Type.Object({ put: Type.Object({ prev: Type.Optional(nullable(entry)) }) }),

@@ -278,8 +278,8 @@ export function weightOfTxnAnswer({ responses }: TxnAnswer): number {
   return weight;
 }
 
-export function* txnAnswerJson({ succeeded, revision, responses }: TxnAnswer): Iterable<string> {
-  yield `{"succeeded":${succeeded},"revision":${revision},"responses":[`;
+export function* txnAnswerJson({ succeeded, revision, responses, isLocal }: TxnAnswer): Iterable<string> {
+  yield `{"succeeded":${succeeded},"revision":${revision},${isLocal ? '"isLocal":true,' : ''}"responses":[`;
   for (const [at, response] of responses.entries()) {
     if (at > 0) yield ',';
     if ('range' in response) {

@@ -17,8 +17,10 @@ import {
   type BatchedAnswer,
   type BatchedCall,
 } from '../../api/batch.ts';
+import { MIN_REVISION_HEADER } from '../../api/min-revision.ts';
 import { BATCH } from '../openapi/batch-schemas.ts';
 import { bodyParser, invalidField } from '../request/body.ts';
+import { LOCAL_READ_HEADERS } from '../request/call.ts';
 import { withoutTildes } from '../request/name-path.ts';
 import type { ServedRoute } from '../request/pass.ts';
 import { flag, TIMEOUT } from '../request/query.ts';
@@ -91,6 +93,7 @@ function checkCall(batch: RequestContext, call: BatchedCall, field: string, isPr
     authorization,
     traceparent,
     'x-request-id': batch.request.headers['x-request-id'],
+    [MIN_REVISION_HEADER]: batch.request.headers[MIN_REVISION_HEADER],
     'content-length': String(body.length),
     ...headers,
   };
@@ -112,6 +115,7 @@ export const BATCH_ROUTES: readonly Route[] = [
       'alone. It may have taken effect, so each write except a release needs idempotency-key or kvorum-session. ' +
       'A node that has this route sends the header `Kvorum-Batch` with its answers.',
     query: QUERY,
+    headers: LOCAL_READ_HEADERS,
     body: { ...jsonBody('BatchRequest', 'The calls'), maxBytes: () => MAX_BATCH_BYTES },
     answers: { 200: jsonAnswer('BatchAnswer', 'An answer for each call') },
     errors: JSON_BODY_ERRORS,

@@ -25,7 +25,7 @@ import type {
   WriteOptions,
 } from '../../api/kvorum-node.ts';
 import { isId } from '../request/body.ts';
-import { callOptions, mutationOptions, type Open } from '../request/call.ts';
+import { callOptions, LOCAL_READ_HEADERS, mutationOptions, withMinRevision, type Open } from '../request/call.ts';
 import { conditionOf, etagOf, hasRepresentation, satisfiesMatch } from '../request/conditions.ts';
 import { asBuffer, DEFAULT_CONTENT_TYPE, entriesJson, entryJson, keyJson } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';
@@ -117,7 +117,7 @@ function getKey(context: RequestContext): void {
   };
   if (query.consistency !== undefined) options.consistency = query.consistency;
   if (query.revision !== undefined) options.revision = query.revision;
-  context.settle(context.server.node.get(key, options), answerGet);
+  context.settle(context.server.node.get(key, withMinRevision(context, options)), answerGet);
 }
 
 function listVersions(context: RequestContext, key: Key, query: QueryOf<typeof GET_QUERY>): void {
@@ -331,15 +331,15 @@ function listKeys(context: RequestContext): void {
   if (query.revision !== undefined) options.revision = query.revision;
   if (query.consistency !== undefined) options.consistency = query.consistency;
   if (query.limit !== undefined) options.limit = query.limit;
-  context.settle(context.server.node.list(options), answerList);
+  context.settle(context.server.node.list(withMinRevision(context, options)), answerList);
 }
 
 function answerList(context: RequestContext, answer: ListAnswer): void {
   context.reply.sendEntries(listJson(answer), weightOfEntries(answer.entries), { revision: answer.revision });
 }
 
-function* listJson({ revision: at, entries, count, nextCursor, folders }: ListAnswer): Iterable<string> {
-  yield `{"revision":${at},"entries":[`;
+function* listJson({ revision: at, entries, count, nextCursor, folders, isLocal }: ListAnswer): Iterable<string> {
+  yield `{"revision":${at},${isLocal ? '"isLocal":true,' : ''}"entries":[`;
   yield* entriesJson(entries);
   const grouped = folders === undefined ? '' : `,"folders":[${folders.map(folderJson).join(',')}]`;
   yield `],"count":${count},"nextCursor":${JSON.stringify(nextCursor)}${grouped}}`;
@@ -354,6 +354,7 @@ function folderJson({ prefix, count }: Folder): string {
 const READ_HEADERS = {
   'If-None-Match': 'ETag of the representation that the client has: 304 if it is still current',
   'If-Match': 'ETag, or *: 412 if the key has another ETag',
+  ...LOCAL_READ_HEADERS,
 };
 
 const WRITE_HEADERS = {
@@ -488,6 +489,7 @@ export const KV_ROUTES: readonly Route[] = [
       'With delimiter, keys behind it are only counted, by folder, and each page shows the present state. ' +
       'Counts come from the index, so a folder of a million keys opens as fast as a small one.',
     query: LIST_QUERY,
+    headers: LOCAL_READ_HEADERS,
     answers: { 200: { description: 'A page', content: [{ type: JSON_TYPE, schema: 'ListAnswer' }] } },
     errors: ['ERR_BAD_KEY', 'ERR_FUTURE_REVISION', 'ERR_COMPACTED', 'ERR_TOO_LARGE'],
     open: false,

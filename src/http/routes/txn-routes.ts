@@ -1,7 +1,7 @@
 /** Routes of transactions and compaction: /v1/txn, /v1/compact. */
 import type { TxnAnswer } from '../../api/coordination.ts';
 import { bodyParser } from '../request/body.ts';
-import { mutationOptions } from '../request/call.ts';
+import { LOCAL_READ_HEADERS, mutationOptions, withMinRevision } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
 import { maxTxnBytes } from '../options.ts';
@@ -13,7 +13,7 @@ const parseCompact = bodyParser(COMPACT);
 
 function txn(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  const options = mutationOptions(context, timeout);
+  const options = withMinRevision(context, mutationOptions(context, timeout));
   const { node } = context.server;
   context.body.readJson(parseTxn, (self, request) => self.settle(node.txn(request, options), answerTxn));
 }
@@ -44,6 +44,7 @@ export const TXN_ROUTES: readonly Route[] = [
       'Applies the operations of then if all conditions of if hold, otherwise the operations of else, all in one ' +
       'revision. At most 128 conditions, and 128 operations per branch. ' +
       'No key may be written twice. If a lease has expired, nothing is written.',
+    headers: { ...WRITES.headers, ...LOCAL_READ_HEADERS },
     body: { ...jsonBody('TxnRequest', 'Conditions and operations'), maxBytes: maxTxnBytes },
     answers: { 200: writtenAnswer('TxnAnswer', 'Results of the branch that was applied') },
     errors: [

@@ -95,7 +95,7 @@ export class KvApi {
     checkRevision(options.revision);
     const { revision } = options;
     return await this.#calls.read(
-      options,
+      this.#calls.isLocalRead(options, revision) ? { ...options, consistency: 'stale' } : options,
       ({ kv }) => kv.estimate().get(byteKey, revision),
       ({ kv }) =>
         atOnce({
@@ -129,15 +129,16 @@ export class KvApi {
       knownCount: cursor?.count ?? null,
       sizes: options.sizes ?? false,
     };
+    const isLocal = this.#calls.isLocalRead(options, given);
     const { revision, entries, count, more } = await this.#calls.read(
-      options,
+      isLocal ? { ...options, consistency: 'stale' } : options,
       ({ kv }) => kv.estimate().page(query, given),
       ({ kv }) => kv.rangeInSteps(query, given),
     );
     const last = entries.at(-1);
     const nextCursor =
       more && last !== undefined ? encodeCursor({ ...bounds, revision, after: last.key, count }) : null;
-    return { revision, entries, count, nextCursor };
+    return { revision, entries, count, nextCursor, ...(isLocal && { isLocal }) };
   }
 
   async #folders(options: ListOptions, given: Key, limit: number, cursor: Cursor | null): Promise<ListAnswer> {

@@ -19,7 +19,7 @@ import { costOfCommand, isLight } from '../replica/pacing/command-cost.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { Caller } from '../../api/access.ts';
 import type { CallOptions, Limits, ReadOptions } from '../../api/kvorum-node.ts';
-import { checkOnce, checkTimeout } from './argument-checks.ts';
+import { checkCount, checkOnce, checkTimeout } from './argument-checks.ts';
 import { refused, unexpected, type Done, type HeapAdvice } from './command-results.ts';
 import { KeyChecks } from './key-checks.ts';
 
@@ -208,6 +208,16 @@ export class RequestHandler {
         },
       });
     });
+  }
+
+  /**
+   * Whether a read may take the state of this member as a stale read does, because of its option
+   * `minRevision`. `revision`: the past revision that the read names, which must exist here too.
+   */
+  isLocalRead({ minRevision, consistency }: ReadOptions, revision = 0): boolean {
+    if (minRevision === undefined || consistency !== undefined) return false;
+    const needed = Math.max(checkCount('minRevision', minRevision), revision);
+    return this.#replica.isFollowingClosely && this.machine.kv.revision >= needed;
   }
 
   /**

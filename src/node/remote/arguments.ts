@@ -151,7 +151,7 @@ const STATE = { ...CALL, consistency };
 const WRITE = { ...MUTATION, condition, prev: boolean };
 const PAGE = { ...STATE, prefix: text, after: text, limit: number };
 const QUERY = { ...CALL, paths: number, trace: boolean };
-const READ = { ...CALL, consistency, revision: number };
+const READ = { ...CALL, consistency, revision: number, minRevision: number };
 
 /** Returns the decoder of a field. It checks the type only: the call itself checks the limits. */
 function decoderOf(field: Field<unknown>): Spec[string] {
@@ -191,6 +191,7 @@ export const OPTIONS = {
   put: { ...WRITE, lease: text, contentType },
   read: READ,
   write: WRITE,
+  txn: { ...MUTATION, minRevision: number },
   nestedTxn: { ...STATE, ...MUTATION },
   list: {
     ...READ,

@@ -95,8 +95,10 @@ export const METHOD_NAMES: ReadonlyMap<number, string> = new Map([
 ]);
 
 /** Encodes entries as arrays, because there may be a thousand. */
-function encodeList({ revision, entries, count, nextCursor, folders }: ListAnswer): unknown[] {
+function encodeList({ revision, entries, count, nextCursor, folders, isLocal }: ListAnswer): unknown[] {
   const list = [revision, count, nextCursor, entries.map(encodeListed)];
+  // A list with folders is never a local read.
+  if (isLocal) return [...list, null, true];
   return folders === undefined ? list : [...list, folders.map(({ prefix, count: keys }) => [prefix, keys])];
 }
 

@@ -96,10 +96,11 @@ export class RemoteNode {
   }
 
   get(key: Key, options: ReadOptions = {}): Promise<GetAnswer> {
-    const { timeoutMs = null, revision = null, consistency = null, signal } = options;
+    const { timeoutMs = null, revision = null, consistency = null, minRevision, signal } = options;
     const fault = faultOf(key, 'ERR_BAD_KEY');
     if (fault !== null) return Promise.reject(fault);
     const request = [0, METHOD.get, key, timeoutMs, revision, consistency];
+    if (minRevision !== undefined) request.push(minRevision);
     return this.#requester.longCall(request, getAnswer, signal);
   }
 
@@ -202,6 +203,7 @@ function listAnswer(answer: readonly unknown[], frameBytes: number): ListAnswer 
   if (!Array.isArray(list) || !Array.isArray(list[3])) throw malformed('answer');
   const [revision, count, nextCursor, entries, folders] = list as [number, number, string | null, unknown[], unknown];
   const page = { revision, count, nextCursor, entries: entries.map((entry) => decodeListed(entry, frameBytes)) };
+  if (list[5] === true) return { ...page, isLocal: true };
   if (!Array.isArray(folders)) return page;
   return { ...page, folders: (folders as [string, number][]).map(([prefix, keys]) => ({ prefix, count: keys })) };
 }

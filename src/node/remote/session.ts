@@ -248,12 +248,13 @@ export class Session implements Outlet {
 
   #get(id: number, a: readonly unknown[]): void {
     const options: Open<ReadOptions> = {};
-    const [, , key, timeoutMs, revision, consistency] = a;
+    const [, , key, timeoutMs, revision, consistency, minRevision] = a;
     if (timeoutMs !== null && timeoutMs !== undefined) options.timeoutMs = args.number(timeoutMs, 'timeoutMs');
     if (revision !== null && revision !== undefined) options.revision = args.number(revision, 'revision');
     if (consistency !== null && consistency !== undefined) {
       options.consistency = args.consistency(consistency, 'consistency');
     }
+    if (minRevision !== undefined) options.minRevision = args.number(minRevision, 'minRevision');
     this.#begin(id, RUNNING);
     this.#node.get(args.key(key), options).then(
       ({ revision: read, entry }) =>

@@ -287,6 +287,16 @@ export class Replica {
     return this.#caughtUp;
   }
 
+  /**
+   * The state is as new as this member can tell: it has a leader, and neither committed entries nor
+   * a snapshot are waiting.
+   */
+  get isFollowingClosely(): boolean {
+    const isWaiting =
+      this.#applier.isBehind || this.#isPaused || this.#snapshots.incomingIndex > this.#machine.appliedIndex;
+    return this.#caughtUp && this.stallError === null && !isWaiting;
+  }
+
   get hasHadLeader(): boolean {
     return this.#hasHadLeader;
   }

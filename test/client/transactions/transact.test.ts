@@ -77,14 +77,15 @@ describe('isolation', () => {
 
   test('a later read sees the revision of the first one', async () => {
     await all(other.put('a', 1), other.put('b', 1));
+    const attempts: unknown[] = [];
     const reading = client.transact(async (tx) => {
       const a = await tx.get('a');
       await sleep(100);
-      return [a, await tx.get('b'), await tx.list({ prefix: 'b' })];
+      attempts.push([a, await tx.get('b'), await tx.list({ prefix: 'b' })]);
     });
     await cluster.advance(50);
-    await all(other.put('b', 2));
-    expect(await all(reading)).toEqual([[1, 1, [{ key: 'b', value: 1 }]]]);
+    await all(other.put('b', 2), reading);
+    expect(attempts[0]).toEqual([1, 1, [{ key: 'b', value: 1 }]]);
   });
 
   test.each([

@@ -183,8 +183,8 @@ export class ServiceTransactions {
     const { keys } = this.#context;
     await this.#checkNotMoved(attempt);
     let puts = write.then;
-    if ((await attempt.find(keys.run(message.flow, message.id))) === null) {
-      if ((await attempt.find(keys.finished(message.flow, message.id))) !== null) {
+    if (!(await attempt.has(keys.run(message.flow, message.id)))) {
+      if (await attempt.has(keys.finished(message.flow, message.id))) {
         if (message.message === QUEUED_MESSAGE) return;
         return this.#reportFinished(attempt, message, `and does not get the message ${message.message}`);
       }

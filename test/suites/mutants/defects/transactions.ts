@@ -26,8 +26,8 @@ export const transactions = inArea('transactions', [
     name: 'transact-joins-an-old-snapshot',
     file: TRANSACTOR,
     about: 'The revision of a transaction is chosen after its call began.',
-    find: 'this.#snapshot?.isOpen !== true',
-    replace: 'this.#snapshot === null || this.#count === 1',
+    find: 'snapshot?.isOpen !== true',
+    replace: 'snapshot === undefined || this.#count === 1',
   },
   {
     name: 'transact-answers-errors-early',
@@ -194,7 +194,7 @@ export const transactions = inArea('transactions', [
     name: 'transact-starts-a-run-twice',
     file: ATTEMPT,
     about: 'The commit checks that the id of a run is new.',
-    find: 'this.checks.getOrInsert(key, { entry, isOfExistence: true });',
+    find: 'if (!isOfExistence || !this.checks.has(key)) this.checks.set(key, { entry, isOfExistence });',
     replace: '',
   },
   {

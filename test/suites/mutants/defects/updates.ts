@@ -55,8 +55,8 @@ export const updates = inArea('shards', [
     name: 'update-repeats-in-doubt',
     file: 'src/client/updates/key-place.ts',
     about: 'An update with an unknown outcome is not tried again.',
-    find: "KvorumError.is(error, 'ERR_TOO_LARGE') && error.outcome === 'none'",
-    replace: 'KvorumError.is(error)',
+    find: " || error.outcome !== 'none' || isTransient(error)",
+    replace: '',
   },
   {
     name: 'update-aborts-after-sending',
