@@ -313,11 +313,6 @@ export class Transactor {
   async #commit(group: Group, commit: Commit): Promise<Snapshot | null> {
     const { calls } = group;
     const { isLocal } = commit.snapshot;
-    if (isLocal && commit.writes.size === 0) {
-      // The call with the writes has left the group, so no commit would confirm the others.
-      for (const call of calls) putBack(call);
-      return null;
-    }
     const sentAt = this.#environment.now();
     const conflicts = Math.max(0, ...calls.map((call) => call.conflicts)) + 1;
     // A shared request lasts as long as its most patient caller.
@@ -327,6 +322,7 @@ export class Transactor {
         calls.every(({ phase }) => phase !== 'pending'),
         'no signal may drop a call whose commit is sent',
       );
+      invariant(!isLocal || commit.writes.size > 0, 'a group with a local snapshot has the writes of its first call');
       const conflict =
         commit.writes.size === 0 ? null : await commit.send(timeoutMs, conflicts > 1 || calls.length > 1);
       if (conflict === null) {

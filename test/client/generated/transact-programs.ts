@@ -1,6 +1,6 @@
 /**
- * Generates calls of `transact` from several clients, under crashes, partitions, pauses, lost
- * responses, compaction, aborts, and functions that are slow, compute or throw.
+ * Generates calls of `transact` from several clients, under crashes, partitions, pauses, lagging
+ * members, lost responses, compaction, aborts, and functions that are slow, compute or throw.
  *
  * The checker's model `txn` judges the appends to lists, write skew and added phantoms included. A
  * function that throws counts as a read of the lists that it has seen. Two invariants cover what
@@ -26,6 +26,7 @@ import { SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { begin, FORWARD_MS, originOf, save } from '../../support/simulated-backup.ts';
 import { History } from '../../sim/history.ts';
+import { lag } from './lag.ts';
 import { MEMBERS, performSteps, randomSteps, type Step } from './list-steps.ts';
 import { linkedClient, type LinkedClient } from './lock-link.ts';
 import { faultsOfPrograms, INVALID, performProgram, randomNumberSteps, type Program } from './number-programs.ts';
@@ -84,6 +85,7 @@ class TransactionWorld {
     for (const _ of [1, 2, 3]) this.#start();
     let backup: Buffer | null = null;
     for (let round = 0; round < ROUNDS; round++) {
+      const endLag = lag(cluster, random.pick(cluster.nodes), random.pick([0, 20, 200]));
       for (let left = 14; left > 0; left--) {
         const group = `g${round}-${random.between(0, 1)}`;
         const way = random.pick(WAYS);
@@ -103,6 +105,7 @@ class TransactionWorld {
         judge.keys({ limit: 1 }).then(({ revision }) => judge.compact(revision)),
       );
       await cluster.advance('3s');
+      endLag();
     }
     await cluster.advance('15s');
     for (const [id, program] of this.#open) if (this.#programs.includes(program)) this.#faults.add(`${id} hangs`);

@@ -1,11 +1,12 @@
 /**
  * Generates calls of `update` and of entities, under crashes, pauses, handoffs, lost answers, late
- * requests, aborts and changes that throw. Other writers change the same keys and rows meanwhile,
- * unless the entities have `soleWriter`.
+ * requests, lagging members, aborts and changes that throw. Other writers change the same keys and
+ * rows meanwhile, unless the entities have `soleWriter`.
  */
 import { json, type Client, type Entities, type ShardInstance } from '../../../src/client/index.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
+import { lag } from './lag.ts';
 import { ListHistory } from './list-history.ts';
 import { linkedClient, type LinkedClient } from './lock-link.ts';
 import { ModelDatabase } from './model-database.ts';
@@ -23,7 +24,7 @@ interface Program extends LinkedClient {
 
 /** Plays one seed, and resolves with its faults. */
 export async function playUpdates(seed: number, log?: (line: string) => void): Promise<readonly string[]> {
-  const cluster = await simCluster({ seed, nodes: seed % 4 === 0 ? 3 : 1 });
+  const cluster = await simCluster({ seed, nodes: seed % 2 === 0 ? 3 : 1 });
   try {
     return await new UpdateWorld(cluster, seed, log).play();
   } finally {
@@ -60,6 +61,7 @@ class UpdateWorld {
     for (const _ of [1, 2]) await this.#start();
     await cluster.advance('2s');
     for (let round = 0; round < 6; round++) {
+      const endLag = lag(cluster, random.pick(cluster.nodes), random.pick([0, 20, 200]));
       for (let left = 40; left > 0; left--) {
         cluster.time.schedule(random.pick([10, 100, 4000]) * random.float(), () => {
           const key = random.pick(KEYS);
@@ -70,6 +72,7 @@ class UpdateWorld {
       await cluster.advance(random.float() * 60);
       await this.#disturb(random.pick(this.#programs));
       await cluster.advance('4s');
+      endLag();
     }
     await cluster.advance('15s');
     const faults = [...this.#open]

@@ -64,6 +64,19 @@ describe.each(WAYS)('%s', (way) => {
     expect([await clients[0]!.transact(pop), await clients[1]!.transact(pop)]).toEqual(['ü', undefined]);
   });
 
+  test('first attempts are local reads, so those without writes run again after a change', async () => {
+    const client = open().scoped(`${way}/local/`);
+    const attemptsOf = async (read: (tx: KeyTransaction) => Promise<unknown>): Promise<number> => {
+      let attempts = 0;
+      await client.transact(async (tx) => {
+        await read(tx);
+        if (++attempts === 1) await node.put(`${way}/local/a`, '1');
+      });
+      return attempts;
+    };
+    expect([await attemptsOf((tx) => tx.get('a')), await attemptsOf((tx) => tx.list({ prefix: '' }))]).toEqual([2, 2]);
+  });
+
   test('an addition needs the permission to write, and its condition that to read', async () => {
     const client = open();
     const condition = { key: 'secret', target: 'number', min: 0 } as never;
@@ -126,4 +139,14 @@ test('a program in another language adds under a bound over HTTP', async () => {
     );
   }
   expect(await node.get('http/partial')).toMatchObject({ entry: null });
+});
+
+test.each([
+  ['0', true],
+  ['999999', undefined],
+  ['soon', 'ERR_INVALID_ARGUMENT'],
+])('a list with Kvorum-Min-Revision: %s has isLocal or the code %s', async (revision, expected) => {
+  const headers = { authorization: `Bearer ${token}`, 'kvorum-min-revision': revision };
+  const { isLocal, code } = await (await fetch(`${node.url}/v1/kv?prefix=prices/`, { headers })).json();
+  expect(isLocal ?? code).toBe(expected);
 });

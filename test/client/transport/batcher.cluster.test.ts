@@ -73,6 +73,20 @@ test.each([
   expect(sizes).toEqual(expected);
 });
 
+test('a batch of local reads has their highest revision, and no linearizable read', async () => {
+  const batches: unknown[] = [];
+  const { client } = await open({}, (pass, calls, { headers }) => {
+    batches.push([calls.length, (headers as Record<string, string>)['kvorum-min-revision']]);
+    return pass();
+  });
+  const revisions = [1e6, undefined, 3e6, undefined, 2e6];
+  await Promise.all(revisions.map((minRevision) => client.get('first', { minRevision })));
+  expect(batches).toEqual([
+    [3, '3000000'],
+    [2, undefined],
+  ]);
+});
+
 test('calls that could hold each other back, or have different tokens, share no batch', async () => {
   let token = (): string => 'a';
   const { client, sizes } = await open({ token: () => token() });

@@ -16,6 +16,7 @@ import { gossip } from './gossip.ts';
 import { heap } from './heap.ts';
 import { inputs } from './inputs.ts';
 import { kit } from './kit.ts';
+import { localReads } from './local-reads.ts';
 import { lostWrites } from './lost-writes.ts';
 import { machine } from './machine.ts';
 import { members } from './members.ts';
@@ -60,6 +61,7 @@ export const DEFECTS: readonly Defect[] = [
   ...shards,
   ...updates,
   ...transactions,
+  ...localReads,
   ...kit,
   ...flows,
   ...runLists,
