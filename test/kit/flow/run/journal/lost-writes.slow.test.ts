@@ -118,7 +118,8 @@ describe('an open run', () => {
       await run.waitFor('approved');
       await steps.debit();
       await run.step('check', () => null);
-      await run.step('pause', () => (isReady ? null : new Promise(() => undefined)));
+      // An open step or wait here would stop the held run before it comes to the next call.
+      if (!isReady) await new Promise(() => undefined);
       return await (next === 'step' ? steps.pay() : run.child(child, 'payout', 1));
     });
     await send('approved');
