@@ -1,6 +1,6 @@
 /** Tells which repairs the state of a run allows. The owner of the run has the last word. */
 import type { RunDescription, StepDescription } from '../stored/run-description.ts';
-import { blockedStep } from '../stop/run-stop.ts';
+import { blockedStep, isStopOfAttempts } from '../stop/run-stop.ts';
 import type { Repair, RepairAction, RepairRefusal } from '../stored/repair-request.ts';
 
 /** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
@@ -46,7 +46,7 @@ export function concernsUndo(run: RunDescription, repair: Repair & { readonly ac
   // An operator who waives the undo of a declined charge must not declare it as paid.
   if (stop?.kind === 'pointOfNoReturn')
     return stop.step !== step || steps.some(({ name, hasUndo }) => name === step && hasUndo);
-  return error !== null && !(stop?.kind === 'unknownOutcome' && stop.step === step && stop.of === 'step');
+  return error !== null && !(isStopOfAttempts(stop) && stop.step === step && stop.of === 'step');
 }
 
 export const IS_UNDONE = 'it is being undone already. If an undo cannot succeed, settle it';

@@ -19,6 +19,13 @@ export type RunStop =
   | { readonly kind: 'invalidMessage'; readonly wait: string; readonly problem: string }
   /** An undo keeps failing. With `isRepetition`: the step does, which is repeated before. */
   | { readonly kind: 'failingUndo'; readonly step: string; readonly problem: string; readonly isRepetition?: true }
+  /** The circuit breaker of the HTTP client `client` keeps refusing a step, or its undo. */
+  | {
+      readonly kind: 'openBreaker';
+      readonly client: string;
+      readonly step: string;
+      readonly of: 'step' | 'before undo' | 'undo';
+    }
   /** The run has failed, and the code lacks an undo that is left to do. */
   | { readonly kind: 'missingUndo'; readonly step: string }
   /** 0.10.0 has given the flow the error of a step with an unknown outcome, and it is uncaught. */
@@ -98,11 +105,17 @@ export function traitsOf(stop: RunStop): { readonly state: 'held' | 'stuck'; rea
     case 'lostWrites':
     case 'uncaughtDoubt':
       return { state: 'held', needsBarrier: false };
+    case 'openBreaker':
     case 'failingUndo':
     case 'missingUndo':
     case 'other':
       return { state: 'stuck', needsBarrier: false };
   }
+}
+
+/** Whether an open step or undo has caused the stop, which therefore ends with its outcome. */
+export function isStopOfAttempts(stop: RunStop | undefined): stop is Extract<RunStop, { of: string }> {
+  return stop?.kind === 'unknownOutcome' || stop?.kind === 'openBreaker';
 }
 
 /** Returns the step whose next attempt needs an operator's `retry`, or null. */

@@ -35,6 +35,11 @@ export function reasonOfStop(stop: RunStop): string {
       return stop.isRepetition
         ? `the outcome of ${stop.step} is unknown: ${stop.problem}. Fix the cause, or decide with kvorum kit settle`
         : `the undo of ${stop.step} fails: ${stop.problem}. Fix the cause, or use kvorum kit settle and undo it by hand`;
+    case 'openBreaker':
+      return (
+        `the circuit breaker of "${stop.client}" keeps refusing the ${stop.of === 'undo' ? 'undo of' : 'step'} ${stop.step}. ` +
+        'The run continues automatically when the breaker has closed'
+      );
     case 'missingUndo':
       return (
         `the run has failed, and the code has no undo for its step ${stop.step} any more. ` +

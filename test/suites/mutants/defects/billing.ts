@@ -3,6 +3,27 @@ import { inArea } from '../types.ts';
 
 export const billing = inArea('kit', [
   {
+    name: 'open-breaker-hides-a-stuck-run',
+    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
+    about: 'A run is stuck if a circuit breaker keeps refusing its step.',
+    find: "if (!isLast && KvorumError.is(error, 'ERR_BREAKER_OPEN'))",
+    replace: 'if (false)',
+  },
+  {
+    name: 'open-breaker-is-forgotten-at-a-load',
+    file: 'src/kit/flow/run/steps/step-guard.ts',
+    about: 'A run that a breaker refuses stays stuck when it is loaded again, and is one problem.',
+    find: "loaded?.kind === 'openBreaker' &&",
+    replace: 'false &&',
+  },
+  {
+    name: 'evicted-run-polls-its-breaker',
+    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
+    about: 'An evicted run does not begin with the shortest pause at each load.',
+    find: '? WAIT.baseMs : WAIT.maxMs;',
+    replace: '? WAIT.baseMs : WAIT.baseMs;',
+  },
+  {
     name: 'default-changes-in-a-replay',
     file: 'src/kit/flow/run/replay/flow-input.ts',
     about: 'A run keeps the values that its schema has added.',

@@ -13,7 +13,7 @@ import { KvorumError } from '../../../../errors.ts';
 import { AttemptCalls, statusOf, type StepCalls } from '../../../calls/attempt-calls.ts';
 import { runInContext, type Trace } from '../../../calls/call-context.ts';
 import { NonRetryableError } from '../../../calls/non-retryable-error.ts';
-import { isRefusal } from '../../../calls/refusals.ts';
+import { isRefusal, refuserOf } from '../../../calls/refusals.ts';
 import { inSpan } from '../../../calls/spans.ts';
 import type { StepScope } from '../../../calls/step-scope.ts';
 import { retryAfterMs } from '../../../http/http-exchange.ts';
@@ -23,6 +23,7 @@ import { CancelledError } from '../../api/cancelled-error.ts';
 import { shortProblem } from '../../stop/run-stop.ts';
 import { restoredError, storedMessage } from '../../stored/stored-error.ts';
 import { isForeignEntity } from '../calls/call-results.ts';
+import { STUCK_AFTER } from '../end/undo-options.ts';
 import { isOwned } from '../is-owned.ts';
 import type { DeclaredStep, OwnedRun, RunOwner } from '../run-types.ts';
 import { AttemptPermits } from './attempt-permits.ts';
@@ -39,6 +40,8 @@ import type { StepFailures } from './step-failures.ts';
 const BACKOFF = { baseMs: 200, maxMs: 60_000 };
 /** Back-off while a database or a service is unavailable: the work continues soon after that. */
 const WAIT = { baseMs: 200, maxMs: 2000 };
+/** Shortest time after which a breaker makes a run stuck. A brief outage is no problem. */
+const MIN_REFUSED_MS = 60_000;
 /** Interval at which a repetition looks whether the functions that have timed out have ended. */
 const OVERRUN_LOOK_MS = 1000;
 /** Pause of a step that waits for an operator. A repair ends it at once. */
@@ -103,7 +106,9 @@ export class AttemptLoop {
       report: (error) => parts.owner.context.report(error, { part: `flow ${parts.run.flow.name}`, key: parts.run.id }),
     };
     this.#backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
-    this.#wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
+    // Otherwise an evicted run would begin with the shortest pause at each load.
+    const waitMs = options.progress?.backOff === undefined ? WAIT.baseMs : WAIT.maxMs;
+    this.#wait = new Backoff(environment, { baseMs: waitMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
     this.#permits = rateLimit && new AttemptPermits(parts, rateLimit, options.storeStart);
     this.#mayHaveTakenEffect = guard?.evidence.hasLostResponse === true;
   }
@@ -326,6 +331,8 @@ export class AttemptLoop {
     const isLast = isRefused || control.isEnded || (!isOpen && (isSpent || isResolved));
     if (isSpent && !isLast) guard!.beginDoubt();
     onFailure({ ...failure, isLast });
+    if (!isLast && KvorumError.is(error, 'ERR_BREAKER_OPEN'))
+      guard?.refusedByBreaker(refuserOf(error)!.replace(/^breaker /u, ''), this.#stuckAfterMs);
     if (!isLast) return guard?.isBlocked === true ? 0 : failure.pauseMs;
     const isKnown = isRefused || this.#isFailureKnown;
     return { error, isKnown, isExhausted: isSpent && !isRefused, isAborted: this.#isAborted(attempt) };
@@ -369,6 +376,16 @@ export class AttemptLoop {
     // Only the database knows whether it has committed a transaction, so its outage ends none.
     const isSpent = isAttempt ? countedAttempts >= allowed || leftMs <= 0 : leftMs <= 0 && !control.isTransaction;
     return { error, attempts: this.#attempts, countedAttempts, isAttempt, isSpent, retryAfterMs: askedMs, pauseMs };
+  }
+
+  /** Time for which a breaker may refuse: as long as the attempts would have taken without it. */
+  get #stuckAfterMs(): number {
+    const { purpose, attempts, limits: { maxPauseMs = BACKOFF.maxMs } = {} } = this.#options;
+    const pauses = (purpose === 'step' ? attempts : STUCK_AFTER) - 1;
+    let boundsMs = Math.max(0, pauses - MAX_DOUBLINGS) * maxPauseMs;
+    for (let i = 0; i < Math.min(pauses, MAX_DOUBLINGS); i++) boundsMs += Math.min(maxPauseMs, BACKOFF.baseMs * 2 ** i);
+    // On average, a pause is half of its bound.
+    return Math.max(MIN_REFUSED_MS, boundsMs / 2);
   }
 
   #endByRepair(): StepOutcome {

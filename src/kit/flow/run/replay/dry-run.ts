@@ -19,6 +19,7 @@ import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../a
 import { Overruns } from '../attempts/attempt-timeout.ts';
 import { forever } from '../calls/call-results.ts';
 import { FailingSteps } from '../attempts/failing-steps.ts';
+import { isStopOfAttempts } from '../../stop/run-stop.ts';
 import { Journal } from '../../stored/journal.ts';
 import { KeptAttempts } from '../attempts/kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
@@ -135,7 +136,7 @@ export class DryRuns {
     run.leave();
     // A step that was under way during the export looks like one whose owner has crashed.
     const { halt } = journal;
-    if (halt !== null && halt.stop.kind !== 'unknownOutcome') return steps.explain(halt.reason, run.replay.hasThrown);
+    if (halt !== null && !isStopOfAttempts(halt.stop)) return steps.explain(halt.reason, run.replay.hasThrown);
     const problem = inputProblem(flow, exported.record);
     if (problem !== null) return problem;
     const [older] = [...run.replay.positions.olderUnasked].map(decodeURIComponent);

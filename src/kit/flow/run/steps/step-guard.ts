@@ -1,15 +1,18 @@
 /**
  * StepGuard keeps the evidence of one step or undo while it is tried, and stops the run if the
- * rules of step-rules.ts forbid the next attempt, or if an attempt has made a mistake. StepGuards
- * stores and reports the stop of one of them, since parallel steps share the record of their run.
+ * rules of step-rules.ts forbid the next attempt, if an attempt has made a mistake, or if a circuit
+ * breaker keeps refusing the attempts. StepGuards stores and reports the stop of one of them, since
+ * parallel steps share the record of their run.
  */
 import type { Evidence } from '../../stored/journal-entry.ts';
-import { blockedStep, type RunStop, type UnknownOutcomeStop } from '../../stop/run-stop.ts';
+import { blockedStep, isStopOfAttempts, type RunStop, type UnknownOutcomeStop } from '../../stop/run-stop.ts';
 import type { Journal } from '../../stored/journal.ts';
 import { evidenceAfter, isUnknown, obstacleOf, type FailureFacts, type RepeatRules } from './step-rules.ts';
 
 export interface GuardedRun {
   readonly journal: Journal;
+  /** Stop of the run when this owner loaded it. */
+  readonly loadedStop: RunStop | undefined;
   /** Stop of the run when this owner evicted it. The code has not changed since. */
   readonly evictedStop: RunStop | undefined;
   now(): number;
@@ -59,7 +62,7 @@ export class StepGuards {
     const blocking = stops.filter((stop) => blockedStep(stop) !== null);
     const next = blocking.find((stop) => blockedStep(stop) === blockedStep(current)) ?? blocking[0] ?? stops[0];
     if (next !== undefined) this.#run.setStop(next);
-    else if (current?.kind === 'unknownOutcome' || blockedStep(current) !== null) journal.resume();
+    else if (isStopOfAttempts(current) || blockedStep(current) !== null) journal.resume();
   }
 }
 
@@ -72,12 +75,15 @@ export class StepGuard {
   #isPermitted = false;
   /** Only other code can correct a mistake, so this process repeats the step only on request. */
   #mistake: string | null;
+  /** Stays until the outcome, so a breaker that opens and closes repeatedly is one problem. */
+  #breakerStop: RunStop | null;
   readonly #run: GuardedRun;
   readonly #step: GuardedStep;
   readonly #onChange: (hasEnded: boolean) => void;
 
   constructor(run: GuardedRun, step: GuardedStep, onChange: (hasEnded: boolean) => void) {
-    const { evictedStop: stop } = run;
+    const { evictedStop: stop, loadedStop: loaded } = run;
+    const name = decodeURIComponent(step.name);
     this.rules = step.rules;
     this.#run = run;
     this.#step = step;
@@ -85,7 +91,8 @@ export class StepGuard {
     this.#evidence = step.evidence;
     this.#isInDoubt = step.isInDoubt === true;
     this.#isEnded = step.isEnded === true;
-    this.#mistake = stop?.kind === 'mistake' && stop.step === decodeURIComponent(step.name) ? stop.problem : null;
+    this.#mistake = stop?.kind === 'mistake' && stop.step === name ? stop.problem : null;
+    this.#breakerStop = loaded?.kind === 'openBreaker' && loaded.step === name && loaded.of === step.of ? loaded : null;
   }
 
   get evidence(): Evidence {
@@ -112,11 +119,11 @@ export class StepGuard {
       const place = { step: decodeURIComponent(name), ...(of === 'undo' && { isUndo: true as const }) };
       return { kind: 'mistake', problem: this.#mistake, ...place };
     }
-    if (!this.isUnknown) return null;
+    if (!this.isUnknown) return this.#breakerStop;
     const stop = { kind: 'unknownOutcome', step: decodeURIComponent(name), of } as const;
     const obstacle = this.#isEnded ? 'ended' : obstacleOf(this.rules, this.#evidence, this.#run.now() - startedAt());
     if (obstacle !== undefined && !this.#isPermitted) return { ...stop, obstacle };
-    return this.#isInDoubt ? stop : null;
+    return this.#isInDoubt ? stop : this.#breakerStop;
   }
 
   /** Whether the failure of an attempt would be judged as that of a guarded step. */
@@ -148,6 +155,18 @@ export class StepGuard {
 
   foundMistake(problem: string): void {
     this.#mistake = problem;
+  }
+
+  /**
+   * The breaker of this HTTP client has refused an attempt. That uses up no attempts, so the run
+   * becomes stuck by the age of the step, which also survives evictions and crashes.
+   */
+  refusedByBreaker(client: string, stuckAfterMs: number): void {
+    const { name, of, startedAt } = this.#step;
+    // Another stop would be a second problem for the same outage.
+    if (this.#run.journal.halt !== null || this.#run.now() - startedAt() < stuckAfterMs) return;
+    this.#breakerStop = { kind: 'openBreaker', step: decodeURIComponent(name), of, client };
+    this.#onChange(false);
   }
 
   /** The failure of the run has cut an attempt short, as it would cut each repetition. */

@@ -8,7 +8,8 @@ const NOTE = 'asked the bank';
 
 /** Whether only a person can end this stop. */
 export function needsOperator(stop: RunStop): boolean {
-  return stop.kind === 'unknownOutcome' ? stop.obstacle !== undefined : stop.kind !== 'failingUndo';
+  if (stop.kind === 'unknownOutcome') return stop.obstacle !== undefined;
+  return stop.kind !== 'failingUndo' && stop.kind !== 'openBreaker';
 }
 
 /** Returns the repairs for a stopped run, and notes in its books what the operator has decided. */
