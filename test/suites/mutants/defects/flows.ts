@@ -30,7 +30,7 @@ export const flows = inArea('flows', [
     find: '(hasEffect || after !== undefined)',
     replace: '(hasEffect || order !== undefined)',
     also: [
-      { file: 'src/kit/flow/run/replay/replay.ts', find: 'if (ahead.length > 0 && (', replace: 'if (false && (' },
+      { file: 'src/kit/flow/run/replay/replay.ts', find: 'of this.order.unmade)', replace: 'of [])' },
       {
         file: 'src/kit/flow/run/replay/replay.ts',
         find: 'if (positions.olderWaits.size > 0 && (',
