@@ -223,18 +223,11 @@ export class RunCalls {
   storePassed(): void {
     if (!this.#replay.isComplete) return;
     const journal = this.#journal;
-    const { passedWaits } = this.#replay;
     this.openAdded.replayed(this.names);
-    if (passedWaits.size === 0 && this.#skipped.size === 0) return;
+    if (this.#skipped.size === 0) return;
     const now = this.#run.now();
-    // Elapsed waits that the function has not asked for are no positions any more.
-    for (const name of passedWaits.difference(this.names)) {
-      const { due: _, order = journal.nextOrder(), end = now, ...entry } = journal.entries.get(name)!;
-      journal.set(name, { ...entry, isOptional: true, order, end });
-    }
     for (const [name, fields] of this.#skipped)
       journal.set(name, { ...fields, order: journal.nextOrder(), at: now, end: now });
-    passedWaits.clear();
     this.#skipped.clear();
   }
 }
