@@ -87,6 +87,12 @@ export function labelChanges(
   return changes.set(keys.run(name.flow, name.id) + LABELS_PART, text);
 }
 
+/** Like `labelChanges`, but also has the writes that the cluster may have already. */
+export function labelWrites(keys: ServiceKeys, name: RunName, labels: RunLabels): ReadonlyMap<string, string | null> {
+  const writes = new Map<string, string | null>(indexKeys(keys, name, labels).map((key) => [key, '']));
+  return writes.set(keys.run(name.flow, name.id) + LABELS_PART, textOf(labels));
+}
+
 /** Null if the run needs no labels. */
 function textOf({ at, tags, state, progress, problem }: RunLabels): string | null {
   const isEmpty = (tags ?? state ?? problem) === undefined && progress === undefined;

@@ -90,7 +90,7 @@ export const billing = inArea('kit', [
     name: 'index-keeps-old-rounds',
     file: 'src/kit/flow/run/labels/label-keeper.ts',
     about: 'The next round replaces the keys of the index.',
-    find: '...this.deletions([...changes.keys()]), ',
+    find: '...this.deletions([...writes.keys()]), ',
     replace: '',
   },
   {

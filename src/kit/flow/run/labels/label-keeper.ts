@@ -7,7 +7,7 @@ import { withInnermostCause } from '../../../calls/error-text.ts';
 import type { Journal } from '../../stored/journal.ts';
 import type { FinishedRun, RunName } from '../../stored/records.ts';
 import type { RunTags } from '../../stored/run-description.ts';
-import { indexKeys, labelChanges, type RunLabels } from '../../stored/run-labels.ts';
+import { indexKeys, labelChanges, labelWrites, type RunLabels } from '../../stored/run-labels.ts';
 import type { RunOwner } from '../run-types.ts';
 import { PROBLEM_FLOW, problemKey, startOfCall } from './problem-hook.ts';
 
@@ -73,10 +73,9 @@ export class LabelKeeper {
   /** Returns the operations that move the labels to the next round, which begins at this time. */
   nextRound(at: number): readonly Operation[] {
     if (this.#journal.labels === null && this.#tags === undefined && this.#progress === undefined) return [];
-    const { keys } = this.#owner.context;
-    // Compared with labels that have no keys in the index, since the puts of those may be pending.
-    const changes = labelChanges(keys, this.#name, { at, problem: 'none' }, this.#labelsAt(at));
-    return [...this.deletions([...changes.keys()]), ...operationsOf(changes)];
+    // All keys are written, because the end of the round drops the pending writes of the journal.
+    const writes = labelWrites(this.#owner.context.keys, this.#name, this.#labelsAt(at));
+    return [...this.deletions([...writes.keys()]), ...operationsOf(writes)];
   }
 
   end({ run, started = 0, tags = {}, error, isCancelled }: FinishedRun): EndLabels {
