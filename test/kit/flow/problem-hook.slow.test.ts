@@ -98,6 +98,26 @@ test('a handler that a deploy adds learns of the runs that are held or stuck', a
   expect(ids.toSorted()).toEqual(['bug', 'keyless']);
 });
 
+test('an open call is held if a deploy removes the handler, until an empty handler drops it', async () => {
+  const cluster = await newCluster();
+  let app = await startShop(
+    cluster,
+    code(() => Promise.reject(new Error('the pager is down'))),
+  );
+  const calls = async () => (await app.run((shop) => shop.runs({ flow: { name: 'kvorum.onProblem' } }))).runs;
+  await app.run((shop) => shop.startRun(PAY, 'fails'));
+  await cluster.advance('1s');
+  app = await deploy(cluster, app, code(null));
+  await cluster.advance('15s');
+  expect(await calls()).toMatchObject([{ state: 'held', reason: expect.stringContaining('An empty handler drops') }]);
+  app = await deploy(
+    cluster,
+    app,
+    code(() => undefined),
+  );
+  expect(await calls()).toEqual([]);
+});
+
 test('a run that lacks its flow or version is a problem only if that lasts longer than a rolling deploy', async () => {
   const cluster = await newCluster();
   const flows: string[] = [];

@@ -8,6 +8,7 @@ import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
 import { Journal } from '../../stored/journal.ts';
 import { LabelKeeper } from '../labels/label-keeper.ts';
+import { PROBLEM_FLOW } from '../labels/problem-hook.ts';
 import type { ActiveRun } from '../run-gauges.ts';
 import type { RunOwner } from '../run-types.ts';
 import { REPLAY_MS } from './replay.ts';
@@ -84,7 +85,11 @@ export class UnknownFlows {
       this.#runs.delete(key);
       return;
     }
-    const problem = `the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
+    const remedy =
+      run.flow === PROBLEM_FLOW
+        ? 'Deploy a version that calls onProblem. An empty handler drops the open calls'
+        : 'Deploy a version that declares it';
+    const problem = `the instance that owns the run does not know the flow ${run.flow}. ${remedy}`;
     journal.stop({ kind: 'mismatch', problem });
     const labels = new LabelKeeper(this.#owner, { flow: run.flow, id: run.id }, journal, undefined);
     labels.isQuiet = context.environment.now() < run.alertAt;
