@@ -40,9 +40,9 @@ Each system has three servers that sync their writes, and its own client with it
 called through the package etcd3, which cannot wait for a lock. Redlock needs redis-server in the
 PATH, and its packages are installed for the run.
 
-The system batches is http with batch: true, and unawaited is http with awaitRelease: false.`,
+The system unbatched is http with batch: false, and unawaited is http with awaitRelease: false.`,
   otherSystems: ['etcd', 'redlock'],
-  own: ['http', 'batches', 'unawaited', 'stream'],
+  own: ['http', 'unbatched', 'unawaited', 'stream'],
   seconds: 4,
   warmupSeconds: 4,
   figures: [
@@ -83,7 +83,7 @@ async function startSystems({ sandbox, etcd, hasRedlock, checkouts }: EverydayRu
       const client = { checkout, endpoints: cluster.endpoints(via), secret: cluster.joining().secret };
       add(at === 0 ? via : `${via} of ${checkout}`, cluster.pids(), { kind: 'kvorum', ...client });
       if (at > 0 || via !== 'http') continue;
-      add('batches', cluster.pids(), { kind: 'kvorum', ...client, batch: true });
+      add('unbatched', cluster.pids(), { kind: 'kvorum', ...client, batch: false });
       add('unawaited', cluster.pids(), { kind: 'kvorum', ...client, awaitRelease: false });
     }
   }

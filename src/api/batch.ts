@@ -3,6 +3,8 @@
 export const BATCH_PATH = '/v1/batch';
 /** Header of all answers of a node or agent that takes batches. */
 export const BATCH_OFFER = 'kvorum-batch';
+/** Value of that header from which a call may have a `traceparent`. Nodes of 0.10.0 send 1. */
+export const TRACED_BATCHES = 2;
 
 export const MAX_BATCH_CALLS = 64;
 export const MAX_BATCH_BYTES = 64 * 1024;
@@ -14,7 +16,7 @@ export const MAX_BATCHED_ANSWER_BYTES = 16 * 1024;
 /** Status of a call that must wait, or has a large answer. Its caller repeats it alone. */
 export const STATUS_SEND_ALONE = 202;
 
-/** Headers that a call may have. The caller and the trace are those of the batch. */
+/** Headers that a call may have. Its caller is that of the batch. */
 export const BATCHED_HEADERS: readonly string[] = [
   'content-type',
   'if-match',
@@ -23,6 +25,7 @@ export const BATCHED_HEADERS: readonly string[] = [
   'kvorum-session',
   'kvorum-sequence',
   'kvorum-unanswered',
+  'traceparent',
 ];
 
 /** Value of such a header: printable ASCII, without the outer spaces that HTTP would remove. */

@@ -105,11 +105,10 @@ export function openEndpoints(
   const judge: HttpLinkOptions['judge'] = (answer, sent) =>
     judgeForeignAnswer(answer, sent, options.fetch !== undefined);
   const batched = (endpoint: string, send: SendRequest): HttpLinkOptions['batch'] => {
-    let batcher: Batcher | undefined;
-    return (path, init, attempt) => {
-      if (!(options.batch ?? attempt.prefersBatch)) return null;
-      return (batcher ??= new Batcher(endpoint, send, environment)).send(path, init, attempt);
-    };
+    // A `fetch` of the user may add headers from the context of each caller.
+    if (!(options.batch ?? options.fetch === undefined)) return undefined;
+    const batcher = new Batcher(endpoint, send, environment);
+    return (path, init, attempt) => traced((_, sent) => batcher.send(path, sent, attempt))(endpoint + path, init);
   };
   const open = (endpoint: string, send: SendRequest = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
@@ -121,7 +120,7 @@ export function openEndpoints(
           token,
           environment,
           judge,
-          batch: batched(endpoint, traced(send)),
+          batch: batched(endpoint, send),
         });
   // A `fetch` of the user decides by itself where a name leads.
   const openGiven = (endpoint: string): GivenTransport => {

@@ -55,9 +55,9 @@ export interface ConnectOptions {
    */
   readonly discover?: boolean | undefined;
   /**
-   * True: over HTTP, the gets, puts, deletes, transactions and lock calls of one turn of the event
-   * loop share a request, `POST /v1/batch`. Proxies and tracers then see only that route. False: no
-   * call does. Default: only the calls of `update` and of entities do. Ignored in browsers.
+   * Over HTTP, the gets, puts, deletes, transactions and lock calls of one turn of the event loop
+   * share a request, `POST /v1/batch`. Pass false if a proxy must see each call. Default: true, but
+   * false with the option `fetch`, which may add headers for each caller. Ignored in browsers.
    */
   readonly batch?: boolean | undefined;
   /**

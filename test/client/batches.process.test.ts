@@ -1,6 +1,8 @@
 /** Generated calls have the same results, refusals and audit records in batches as alone. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { accessOf } from '../../src/api/access.ts';
 import { auditOf } from '../../src/api/audit.ts';
@@ -141,19 +143,24 @@ describe(`under a policy (seed ${TEST_SEED})`, needs('posix', NGINX, program('op
     ['behind nginx', 2],
   ])('%s', async (_, at) => {
     const endpoints = [[secureUrl, agent.url!, nginx.url][at]!];
-    const alone = await runAudited(endpoints, options, TEST_SEED + at);
-    const tracer = new MemoryTracer();
-    const batched = await runAudited(endpoints, { ...options, batch: true, tracer }, TEST_SEED + at);
+    const alone = await runAudited(endpoints, { ...options, batch: false }, TEST_SEED + at);
+    let batches = 0;
+    const count = (message: unknown): void => {
+      if ((message as { request: IncomingMessage }).request.url!.startsWith('/v1/batch')) batches++;
+    };
+    subscribe('http.server.request.start', count);
+    onTestFinished(() => void unsubscribe('http.server.request.start', count));
+    const batched = await runAudited(endpoints, { ...options, tracer: new MemoryTracer() }, TEST_SEED + at);
     expect(batched).toEqual(alone);
     for (const texts of alone) expect(texts.join()).toContain('ERR_FORBIDDEN');
-    expect(tracer.spans.filter(({ name }) => name === 'POST /v1/batch').length).toBeGreaterThanOrEqual(ROUNDS);
+    expect(batches).toBeGreaterThanOrEqual(ROUNDS);
   });
 });
 
 test(`through a leader that is killed with a batch under way (seed ${TEST_SEED})`, { timeout: 120_000 }, async () => {
   const cluster = await Cluster.start();
   const endpoints = cluster.nodes.map(({ url }) => url);
-  const alone = await runCalls(endpoints, {}, TEST_SEED);
+  const alone = await runCalls(endpoints, { batch: false }, TEST_SEED);
   const leader = await cluster.leader();
   let batches = 0;
   // The eighth batch of writes is applied, and its answer is lost with the leader.

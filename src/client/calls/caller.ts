@@ -50,7 +50,6 @@ class PendingAttempt implements Attempt {
   readonly once: Once | null;
   readonly internal: boolean;
   inflow: Inflow | undefined;
-  prefersBatch = false;
   minRevision: number | undefined;
   onResend: (() => void) | undefined;
   /** Time up to which an answer that is arriving extends the limit of the attempt. */
@@ -218,7 +217,6 @@ export class Caller {
       const budgetMs = limitMs(this.#hedging.isSlow(to));
       const attempt = new PendingAttempt(call.attemptMs, call.key ?? slot?.once() ?? null, options.internal === true);
       attempt.deadline = call.deadline;
-      attempt.prefersBatch = options.prefersBatch === true;
       if (options.minRevision !== undefined) attempt.minRevision = Math.max(options.minRevision, this.#writtenRevision);
       attempt.onResend = () => (call.isUncertain = true);
       // The late answer to another call may come after this attempt was sent.

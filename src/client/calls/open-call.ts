@@ -41,8 +41,6 @@ export interface RunOptions extends RaceTiming {
   readonly isPriority?: boolean;
   /** A renewal waits for no seat: its lease could expire meanwhile. */
   readonly isRenewal?: boolean;
-  /** See `Attempt.prefersBatch`. */
-  readonly prefersBatch?: boolean;
   /**
    * Makes a read of keys local. It has this revision, and each write of keys that the client has
    * had a response to, but it may lack newer writes.

@@ -259,7 +259,7 @@ export class Commit {
 
   async #send(request: TxnRequest, run: RunOptions): Promise<TxnAnswer> {
     try {
-      const options = { ...run, extraMs: txnUploadMs(request), prefersBatch: true };
+      const options = { ...run, extraMs: txnUploadMs(request) };
       return await this.#caller.run('write', options, (transport, attempt) => transport.txn(request, attempt));
     } catch (error) {
       if (this.#ranges.size === 0 || !KvorumError.is(error, 'ERR_FEATURE_LEVEL')) throw error;

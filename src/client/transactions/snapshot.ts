@@ -208,7 +208,7 @@ export class Snapshot {
       const deadline = this.#deadline;
       const timeoutMs = Math.max(1, deadline - this.#caller.environment.now());
       try {
-        return await this.#caller.run('read', { timeoutMs, prefersBatch: true, minRevision }, send);
+        return await this.#caller.run('read', { timeoutMs, minRevision }, send);
       } catch (error) {
         if (this.#deadline === deadline || !KvorumError.is(error) || !isTransient(error)) throw error;
       }

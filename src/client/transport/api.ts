@@ -64,8 +64,6 @@ export interface Attempt {
   readonly once: Once | null;
   /** Set by a transport that can tell that the answer, or one before it, is arriving in parts. */
   inflow?: Inflow | undefined;
-  /** The attempt may share a request with others, unless the client has `batch: false`. */
-  readonly prefersBatch?: boolean;
   /** Makes `get`, `list` or a `txn` of gets a local read: see `ReadOptions` of a node. */
   readonly minRevision?: number | undefined;
   /** Called before a transport sends the attempt a second time. The first may have taken effect. */

@@ -2,7 +2,12 @@
  * Batcher sends the short calls of one turn of the event loop in one request to one endpoint
  * (ADR 0079). It takes only calls that are safe to repeat, so each of them can fall back to a
  * request of its own.
+ *
+ * Tracers, and wrappers of the global `fetch`, read the asynchronous context of a request. So a call
+ * that goes alone is sent in the context of its caller, and a batch in that of no caller.
  */
+import type { AsyncResource } from 'node:async_hooks';
+
 import {
   BATCH_OFFER,
   BATCH_PATH,
@@ -14,6 +19,7 @@ import {
   MAX_BATCH_CALLS,
   MAX_BATCHED_BYTES,
   STATUS_SEND_ALONE,
+  TRACED_BATCHES,
   type BatchedAnswer,
   type BatchedCall,
   type BatchedOperation,
@@ -37,6 +43,8 @@ const MAX_ALONE_TARGETS = 1024;
 const EMPTY_BATCH = '{"calls":[]}';
 
 const buffers = builtin('node:buffer');
+const hooks = builtin('node:async_hooks');
+const withoutCaller = hooks && new hooks.AsyncResource('KvorumBatch');
 
 type HeaderFields = Readonly<Record<string, string>>;
 
@@ -45,8 +53,11 @@ interface Call {
   readonly path: string;
   /** Method, and path without the query. */
   readonly target: string;
+  /** Calls of one lane can share a batch: they have one kind, and one token. */
+  readonly lane: string;
   readonly init: RequestInit;
   readonly attempt: Attempt;
+  readonly context: AsyncResource;
   readonly resolve: (answer: HttpAnswer | Promise<HttpAnswer>) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -55,11 +66,12 @@ export class Batcher {
   readonly #base: string;
   readonly #fetch: SendRequest;
   readonly #environment: ClientEnvironment;
-  /** Calls of this turn, by `laneOf`. */
+  /** Calls of this turn, by their lanes. */
   readonly #lanes = new Map<string, Call[]>();
-  /** Targets whose calls would be sent twice, with the end of that assumption. */
+  /** Targets and lanes whose calls would be sent twice, with the end of that assumption. */
   readonly #aloneUntil = new Map<string, number>();
-  #isOffered = false;
+  /** Value of the last `BATCH_OFFER`; 0 for none. */
+  #offer = 0;
   #pausedUntil = -Infinity;
   #pauseMs = FIRST_PAUSE_MS;
 
@@ -73,30 +85,33 @@ export class Batcher {
   send(path: string, init: RequestInit, attempt: Attempt): Promise<HttpAnswer> {
     const headers = init.headers as HeaderFields;
     const now = this.#environment.now();
-    const isOn = this.#isOffered && now >= this.#pausedUntil && realImmediate !== undefined;
+    const isOffered = this.#offer >= ('traceparent' in headers ? TRACED_BATCHES : 1);
+    const isOn = isOffered && now >= this.#pausedUntil && realImmediate !== undefined;
     const operation = isOn ? batchedOperation(init.method!, path) : null;
     if (operation === null || !isRepeatable(operation, headers)) return this.#sendAlone(path, init);
     const target = init.method! + path.slice(0, path.indexOf('?'));
-    if (now < (this.#aloneUntil.get(target) ?? now)) return this.#sendAlone(path, init);
+    const lane = kindOf(operation, path, attempt) + (headers['authorization'] ?? '');
+    if (now < (this.#aloneUntil.get(target) ?? now) || now < (this.#aloneUntil.get(lane) ?? now))
+      return this.#sendAlone(path, init);
     return new Promise((resolve, reject) => {
-      const call = { operation, path, target, init, attempt, resolve, reject };
-      const lane = laneOf(call);
+      const context = new hooks!.AsyncResource('KvorumCall');
+      const call = { operation, path, target, lane, init, attempt, context, resolve, reject };
       if (this.#lanes.get(lane)?.push(call) !== undefined) return;
       this.#lanes.set(lane, [call]);
-      realImmediate!(() => this.#flush(lane));
+      realImmediate!(() => withoutCaller!.runInAsyncScope(() => this.#flush(lane)));
     });
   }
 
   async #sendAlone(path: string, init: RequestInit): Promise<HttpAnswer> {
     const answer = await this.#fetch(this.#base + path, init);
     // With a wrong token, a batch would be refused as a whole.
-    this.#isOffered = answer.headers.get(BATCH_OFFER) !== null && answer.status !== 401;
+    this.#offer = answer.status === 401 ? 0 : Number(answer.headers.get(BATCH_OFFER));
     return answer;
   }
 
-  #leaveBatch({ path, init, resolve, reject }: Call): void {
+  #leaveBatch({ path, init, context, resolve, reject }: Call): void {
     if (init.signal!.aborted) reject(init.signal!.reason);
-    else resolve(this.#sendAlone(path, init));
+    else resolve(context.runInAsyncScope(() => this.#sendAlone(path, init)));
   }
 
   #flush(lane: string): void {
@@ -157,7 +172,7 @@ export class Batcher {
     const { status, headers } = head;
     if (status === 401 || status === 429 || status === 503) {
       // The node refuses the caller or the load, so it would refuse each call too.
-      if (status === 401) this.#isOffered = false;
+      if (status === 401) this.#offer = 0;
       for (const call of calls) call.resolve({ status, headers, body: null, text: () => Promise.resolve(text) });
       return;
     }
@@ -172,11 +187,18 @@ export class Batcher {
         call.resolve(httpAnswerOf(answer, head));
         continue;
       }
-      if (this.#aloneUntil.size >= MAX_ALONE_TARGETS) this.#aloneUntil.clear();
       // All transactions have the same target.
-      if (call.operation !== 'txn') this.#aloneUntil.set(call.target, this.#environment.now() + ALONE_MS);
+      if (call.operation !== 'txn') this.#leaveAlone(call.target);
       this.#repeat(call);
     }
+    // For example, reads of many large values would each be sent twice.
+    const repeated = answers.filter((answer) => answer.status === STATUS_SEND_ALONE).length;
+    if (2 * repeated > calls.length) this.#leaveAlone(calls[0]!.lane);
+  }
+
+  #leaveAlone(name: string): void {
+    if (this.#aloneUntil.size >= MAX_ALONE_TARGETS) this.#aloneUntil.clear();
+    this.#aloneUntil.set(name, this.#environment.now() + ALONE_MS);
   }
 
   /** Handles an answer that is not that of a batch. A proxy may have passed the batch on before. */
@@ -202,15 +224,11 @@ export class Batcher {
 }
 
 /**
- * A batch has one token, and takes as long as its slowest call. So a stale or local read shares
- * none with a call that needs the leader, a read none with a write, and a release none with a call
- * that a busy node holds back.
+ * A batch takes as long as its slowest call. So a stale or local read shares none with a call that
+ * needs the leader, a read none with a write, and a release none with a call that a busy node holds
+ * back.
  */
-function laneOf(call: Call): string {
-  return kindOf(call) + ((call.init.headers as HeaderFields)['authorization'] ?? '');
-}
-
-function kindOf({ operation, path, attempt }: Call): string {
+function kindOf(operation: BatchedOperation, path: string, attempt: Attempt): string {
   if (attempt.minRevision !== undefined) return 'local';
   if (operation === 'getKey') return path.includes('consistency=stale') ? 'stale' : 'read';
   return operation === 'releaseLock' ? 'release' : 'write';

@@ -24,8 +24,8 @@ export interface HttpAnswer extends AnswerHead {
 
 export interface HttpLinkOptions<A = HttpAnswer> {
   readonly fetch: SendRequest<A>;
-  /** Takes the place of `fetch` for a call that may go in a batch, and otherwise returns null. */
-  readonly batch?: ((path: string, init: RequestInit, attempt: Attempt) => Promise<A> | null) | undefined;
+  /** Takes the place of `fetch` for the calls, which may then share a request. */
+  readonly batch?: ((path: string, init: RequestInit, attempt: Attempt) => Promise<A>) | undefined;
   /** Sends `Attempt.minRevision`. Otherwise such a read is linearizable. */
   readonly hasLocalReads?: boolean;
   /** Bearer token; null for none. */

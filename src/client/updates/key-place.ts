@@ -82,7 +82,7 @@ export class KeyPlace implements ValuePlace {
   }
 
   async #read(options: RunOptions): Promise<StoredValue> {
-    const { entry } = await this.store.caller.run('read', { ...options, prefersBatch: true }, (transport, attempt) =>
+    const { entry } = await this.store.caller.run('read', options, (transport, attempt) =>
       transport.get({ key: this.#key }, attempt),
     );
     return storedOf(entry);
@@ -99,7 +99,7 @@ export class KeyPlace implements ValuePlace {
     };
     const { succeeded, revision, responses } = await this.store.caller.run(
       'write',
-      { timeoutMs, extraMs: txnUploadMs(request), prefersBatch: true },
+      { timeoutMs, extraMs: txnUploadMs(request) },
       (transport, attempt) => transport.txn(request, attempt),
     );
     if (succeeded && next === null) return { confirmed: before };

@@ -5,7 +5,13 @@
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
-import { BATCH_OFFER, MAX_BATCHED_ANSWER_BYTES, STATUS_SEND_ALONE, type BatchedAnswer } from '../../api/batch.ts';
+import {
+  BATCH_OFFER,
+  MAX_BATCHED_ANSWER_BYTES,
+  STATUS_SEND_ALONE,
+  TRACED_BATCHES,
+  type BatchedAnswer,
+} from '../../api/batch.ts';
 import type { Written } from '../../api/coordination.ts';
 import { holdUntilSent, STEP_WEIGHT } from '../../base/outflow.ts';
 import { STATUS_HUNG_UP } from '../metrics.ts';
@@ -84,7 +90,7 @@ export class Reply {
       'X-Request-Id',
       this.#requestId,
       BATCH_OFFER,
-      '1',
+      String(TRACED_BATCHES),
     );
     const { limiter } = this.#server;
     const cors = this.#server.corsOf(this.#request);

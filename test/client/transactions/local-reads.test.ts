@@ -203,7 +203,7 @@ describe('a first attempt', () => {
     cluster.partition([follower.name], others);
     await cluster.advance('5s');
     const values: unknown[] = [];
-    const { outcome } = await cluster.run(call(values).catch((error: unknown) => error as never));
+    const { outcome } = (await cluster.run(call(values).catch((error: unknown) => error))) as KvorumError;
     expect([values, outcome]).toEqual([[], 'none']);
   });
 

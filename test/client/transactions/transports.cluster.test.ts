@@ -147,6 +147,7 @@ test.each([
   ['soon', 'ERR_INVALID_ARGUMENT'],
 ])('a list with Kvorum-Min-Revision: %s has isLocal or the code %s', async (revision, expected) => {
   const headers = { authorization: `Bearer ${token}`, 'kvorum-min-revision': revision };
-  const { isLocal, code } = await (await fetch(`${node.url}/v1/kv?prefix=prices/`, { headers })).json();
+  const response = await fetch(`${node.url}/v1/kv?prefix=prices/`, { headers });
+  const { isLocal, code } = (await response.json()) as { isLocal?: true; code?: string };
   expect(isLocal ?? code).toBe(expected);
 });

@@ -1,18 +1,21 @@
 /** Which calls a client puts into batches, and what it does if a batch fails. */
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { BatchedCall } from '../../../src/api/batch.ts';
 import { bytes, connect, type Client, type ConnectOptions } from '../../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../../src/index.ts';
 import { until } from '../../../src/lab/until.ts';
+import { MemoryTracer } from '../../support/memory-tracer.ts';
 import { suiteDirectory } from '../../support/temporary-directory.ts';
 
 const directory = suiteDirectory();
+const nodeTracer = new MemoryTracer();
 let node: EmbeddedNode;
 let scopes = 0;
 
 beforeAll(async () => {
-  node = await startNode({ dataDir: directory, http: { port: 0 } });
+  node = await startNode({ dataDir: directory, http: { port: 0 }, tracer: nodeTracer });
 });
 afterAll(() => node.close({ drainTimeoutMs: 0 }));
 
@@ -54,7 +57,7 @@ async function withoutOffer(url: string, init: RequestInit): Promise<Response> {
 
 test.each<[string, ConnectOptions, number[]]>([
   ['batch: true', {}, [8]],
-  ['no option', { batch: undefined }, []],
+  ['only the option fetch', { batch: undefined }, []],
   ['batch: false', { batch: false }, []],
   ['a node that offers none', { fetch: withoutOffer }, []],
 ])('batches of eight puts with %s', async (_, options, expected) => {
@@ -63,14 +66,56 @@ test.each<[string, ConnectOptions, number[]]>([
   expect(sizes).toEqual(expected);
 });
 
-test.each([
-  [undefined, [8, 8]],
-  [false, []],
-])('batches of eight updates with batch: %s', async (batch, expected) => {
-  const { client, sizes } = await open({ batch });
-  await client.update('first', () => 'x');
+test('eight updates take a batch of reads and a batch of commits', async () => {
+  const { client, sizes } = await open();
   await many(8, (key) => client.update(key, () => 'x'));
-  expect(sizes).toEqual(expected);
+  expect(sizes).toEqual([8, 8]);
+});
+
+test('a default client sends a batch in the context of no caller, and a lone call in its own', async () => {
+  await using client = connect(node.url!);
+  await client.put('contexts', 'x'.repeat(20_000));
+  const caller = new AsyncLocalStorage<string>();
+  const requests: string[] = [];
+  const real = fetch;
+  using _ = vi.spyOn(globalThis, 'fetch').mockImplementation((url, init) => {
+    requests.push(`${caller.getStore()} ${new URL(url as string).pathname}`);
+    return real(url, init);
+  });
+  // The large value does not fit the response of a batch.
+  await Promise.all(['a', 'b', 'contexts'].map((key) => caller.run(key, () => client.get(key))));
+  await caller.run('lone', () => client.get('a'));
+  expect(requests).toEqual(['undefined /v1/batch', 'contexts /v1/kv/contexts', 'lone /v1/kv/a']);
+});
+
+test.each([
+  ['2', [3]],
+  ['1', []],
+])('traced calls keep their own spans at a node that offers batches of version %s', async (offer, expected) => {
+  const tracer = new MemoryTracer();
+  const offering: ConnectOptions['fetch'] = async (url, init) => {
+    const { body, status, headers } = await fetch(url, init);
+    return new Response(body, { status, headers: { ...Object.fromEntries(headers), 'kvorum-batch': offer } });
+  };
+  const { client, sizes } = await open({ tracer, fetch: offering });
+  tracer.spans.length = 0;
+  await many(3, (key) => client.put(key, 'x'));
+  expect([sizes, tracer.spans.map(({ name }) => name)]).toEqual([expected, Array(3).fill('PUT /v1/kv/{name}')]);
+  for (const span of tracer.spans) {
+    const children = nodeTracer.spans.filter(({ parentId }) => parentId === span.spanContext().spanId);
+    expect(children.map(({ name }) => name)).toEqual(['kvorum putKey']);
+  }
+});
+
+test('after a batch whose reads were mostly too large, further reads go alone at once', async () => {
+  const { client, sizes } = await open();
+  await many(8, (key) => client.put(key, 'x'.repeat(20_000)));
+  for (const keys of [
+    ['k0', 'k1', 'first'],
+    ['k2', 'k3', 'k4'],
+  ])
+    await Promise.all(keys.map((key) => client.get(key)));
+  expect(sizes).toEqual([3]);
 });
 
 test('a batch of local reads has their highest revision, and no linearizable read', async () => {

@@ -31,7 +31,7 @@ export class LibraryClients {
   constructor(nodes: readonly LabNode[], count: number, options: ConnectOptions = {}) {
     const urls = nodes.map(({ url }) => url);
     this.#clients = Array.from({ length: count }, (_, index) =>
-      connect(urls, { sessionTtl: index % 2 === 0 ? '60s' : '5s', fetch: forgetful(), ...options }),
+      connect(urls, { sessionTtl: index % 2 === 0 ? '60s' : '5s', fetch: forgetful(), batch: true, ...options }),
     );
   }
 
