@@ -2,7 +2,8 @@
  * Functions of `client.transact` that append to lists and read them, through `get` or `list`. Few
  * clients serve all callers, so transactions share commits. Every third one has an idempotency key,
  * and is sent through two clients at once. Each also counts its appends with `add`, and tries to
- * take one of a few seats. A function that reads all lists of a group checks both numbers.
+ * take one of a few seats. A function that reads all lists of a group checks both numbers. Some
+ * functions that only read throw their lists, which count like a result.
  */
 import { isDeepStrictEqual } from 'node:util';
 
@@ -62,6 +63,8 @@ class Functions implements Workload {
             this.#attempts++;
             const steps = await performSteps(tx, input as readonly Step[], number % 2 === 0);
             await (steps.length === MEMBERS.length ? checkNumbers(tx, key, steps) : count(tx, key, steps, number));
+            const throws = once === undefined && number % 4 < 2 && steps.every(([kind]) => kind === 'r');
+            if (throws) throw new RangeError('refused', { cause: steps });
             return steps;
           },
           { once, signal },
@@ -69,6 +72,7 @@ class Functions implements Workload {
         return { type: 'ok', output };
       } catch (error) {
         if (error instanceof ContractError) throw error;
+        if (error instanceof RangeError) return { type: 'ok', output: error.cause };
         return outcomeOf(error, 'transact', signal);
       }
     };
