@@ -197,7 +197,12 @@ export class HostCluster {
   /** Makes calls one by one at the first member, and returns their medians. */
   async callOneByOne(members: readonly [number, number], samples: number): Promise<Figures> {
     const words = [join(this.#programs.load, 'lone'), ...members.map(clientAddress), `${samples}`];
-    return JSON.parse(await this.#sandbox.run(...this.network.on(CALLER, words))) as Figures;
+    const figures = JSON.parse(await this.#sandbox.run(...this.network.on(CALLER, words))) as Figures;
+    // etcd has no `transact`, so its figure is that of the same order by its own client.
+    if (this.#kind === 'etcd') return { ...figures, transactMs: figures['orderMs']! };
+    const program = join(import.meta.dirname, 'lone-order.ts');
+    const order = [process.execPath, program, `http://${clientAddress(members[0])}`, `${samples}`];
+    return { ...figures, transactMs: Number(await this.#sandbox.run(...this.network.on(CALLER, order))) };
   }
 
   /** Starts a service with Kvorum's own client, which knows all members. */

@@ -44,7 +44,7 @@ const TABLES: readonly Table[] = [
     caption: 'One caller at a follower, p50 of a call',
     kind: 'lone',
     systems: ['kvorum', 'etcd'],
-    columns: { putMs: 'put', handoffMs: 'handoff of a lock', orderMs: 'order' },
+    columns: { putMs: 'put', handoffMs: 'handoff of a lock', orderMs: 'order', transactMs: 'order by transact' },
   },
   {
     caption: "A sick host, puts of etcd's client",
