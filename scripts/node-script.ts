@@ -30,6 +30,8 @@ const UNUSED = [
   '@fastify/fast-json-stringify-compiler',
   '@libp2p/peer-record',
   '@noble/ciphers/chacha.js',
+  // Nodes have Ed25519 keys. A peer with a key of this curve fails in the handshake of noise.
+  '@noble/curves/secp256k1.js',
   '@opentelemetry/api',
   '@pinojs/redact',
   'light-my-request',
