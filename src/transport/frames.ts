@@ -2,9 +2,17 @@
  * Frames on a stream: a u32 length (big-endian), then that many bytes. The reader is incremental
  * and copies a frame only if it is spread over several chunks.
  */
+import { NO_BYTES } from '../base/bytes.ts';
+import { freeBuffer } from '../base/free-buffer.ts';
 import { KvorumError } from '../errors.ts';
 
 export const FRAME_HEADER_BYTES = 4;
+
+/**
+ * Limits the memory of an incomplete frame, as a multiple of its received bytes. So a header alone
+ * takes no memory, and a frame of 1 MiB gets its final buffer with the first message of noise.
+ */
+const GROWTH = 32;
 
 export class FrameReader {
   readonly #maxFrameBytes: number;
@@ -14,8 +22,8 @@ export class FrameReader {
   #headerBytes = 0;
   /** Bytes missing from the body; valid once `#headerBytes` is 4. */
   #missing = 0;
-  /** Received parts of a body that is spread over several chunks. */
-  #pieces: Uint8Array[] = [];
+  /** Begins with the received part of a body that is spread over several chunks. */
+  #body: Uint8Array = NO_BYTES;
 
   constructor(maxFrameBytes: number, emit: (frame: Uint8Array) => void) {
     this.#maxFrameBytes = maxFrameBytes;
@@ -28,11 +36,13 @@ export class FrameReader {
   }
 
   /**
-   * Reads the next bytes of the stream. Throws ERR_TOO_LARGE if a length is over the limit; the
-   * reader must not be used after that.
+   * Reads the next bytes of the stream. Returns true if an emitted frame is a view of `chunk`;
+   * otherwise nothing refers to the chunk any more. Throws ERR_TOO_LARGE if a length is over the
+   * limit; the reader must not be used after that.
    */
-  push(chunk: Uint8Array): void {
+  push(chunk: Uint8Array): boolean {
     const end = chunk.byteLength;
+    let isKept = false;
     let at = 0;
     while (at < end) {
       if (this.#headerBytes < FRAME_HEADER_BYTES) {
@@ -52,34 +62,36 @@ export class FrameReader {
       const take = Math.min(this.#missing, end - at);
       const piece = at === 0 && take === end ? chunk : chunk.subarray(at, at + take);
       at += take;
-      this.#missing -= take;
-      if (this.#missing > 0) this.#pieces.push(piece);
-      else if (this.#pieces.length === 0) this.#finish(piece);
-      else {
-        this.#pieces.push(piece);
-        const pieces = this.#pieces;
-        this.#pieces = [];
-        this.#finish(concat(pieces, this.#header));
+      if (take === this.#header) {
+        isKept = true;
+        this.#finish(piece);
+      } else {
+        this.#collect(piece);
       }
     }
+    return isKept;
+  }
+
+  #collect(piece: Uint8Array): void {
+    const at = this.#header - this.#missing;
+    if (at + piece.length > this.#body.length) {
+      // Allocated outside the shared pool, because the frame may be kept for long.
+      const larger = Buffer.allocUnsafeSlow(Math.min(this.#header, GROWTH * (at + piece.length)));
+      larger.set(this.#body.subarray(0, at));
+      freeBuffer(this.#body);
+      this.#body = larger;
+    }
+    this.#body.set(piece, at);
+    this.#missing -= piece.length;
+    if (this.#missing === 0) this.#finish(this.#body);
   }
 
   #finish(frame: Uint8Array): void {
     this.#header = 0;
     this.#headerBytes = 0;
+    this.#body = NO_BYTES;
     this.#emit(frame);
   }
-}
-
-function concat(pieces: readonly Uint8Array[], length: number): Uint8Array {
-  // Allocated outside the shared pool, because the frame may be kept for long.
-  const whole = Buffer.allocUnsafeSlow(length);
-  let at = 0;
-  for (const piece of pieces) {
-    whole.set(piece, at);
-    at += piece.byteLength;
-  }
-  return whole;
 }
 
 /** Writes the header of a frame of `length` bytes at `at`. */

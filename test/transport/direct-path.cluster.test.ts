@@ -60,6 +60,38 @@ describe('the direct path', () => {
     expect(b.frames.findIndex(({ frame }, at) => !sent[at]!.equals(frame))).toBe(-1);
   });
 
+  test('frees the ciphertexts and the plaintext of a large frame, and leaves only the frame', async () => {
+    const { harness, a, b } = await pair();
+    let freedBytes = 0;
+    // oxlint-disable-next-line typescript/unbound-method -- It is called with its buffer.
+    const { transfer } = ArrayBuffer.prototype;
+    const spy = vi.spyOn(ArrayBuffer.prototype, 'transfer').mockImplementation(function (this: ArrayBuffer, length) {
+      freedBytes += this.byteLength;
+      return transfer.call(this, length);
+    });
+    onTestFinished(() => spy.mockRestore());
+    const frame = Buffer.alloc(900_000, 'kvorum');
+    for (let sent = 1; sent <= 10; sent++) {
+      a.transport.send(b.id, 'raft', [frame]);
+      await harness.until(() => b.frames.length === sent, 'the frame');
+    }
+    expect(b.frames.every((received) => frame.equals(received.frame))).toBe(true);
+    // The ciphertext at both ends, and the plaintext. Short pieces are left to the collector.
+    expect(freedBytes / (10 * frame.length)).toBeGreaterThan(2.5);
+  });
+
+  test('keeps a large ciphertext until its socket has written it', async () => {
+    const { harness, a, b } = await pair();
+    const socket = await socketOfRaftFrames(a, b);
+    const frame = Buffer.alloc(100_000, 'kvorum');
+    socket.cork();
+    a.transport.send(b.id, 'raft', [frame]);
+    await harness.pass(20);
+    socket.uncork();
+    await harness.until(() => b.frames.length === 2, 'the frames');
+    expect(frame.equals(b.frames[1]!.frame)).toBe(true);
+  });
+
   test('stops writing to a full socket, and continues in order after the drain', async () => {
     const { harness, a, b } = await pair();
     const socket = await socketOfRaftFrames(a, b);

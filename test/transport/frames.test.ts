@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { FrameQueue, FrameReader, encodeFrame } from '../../src/transport/frames.ts';
 import * as fc from '../support/property.ts';
 
@@ -69,6 +69,15 @@ describe('frames', () => {
     const seen: number[] = [];
     new FrameReader(100, (frame) => seen.push(frame.byteLength)).push(encodeFrame(new Uint8Array(100)));
     expect(seen).toEqual([100]);
+  });
+
+  test('take memory for the bytes that have arrived, and not for the length that they announce', () => {
+    const allocate = vi.spyOn(Buffer, 'allocUnsafeSlow');
+    onTestFinished(() => allocate.mockRestore());
+    const reader = new FrameReader(2 ** 24, () => expect.unreachable());
+    reader.push(Uint8Array.of(1, 0, 0, 0));
+    for (let count = 0; count < 1000; count++) reader.push(Uint8Array.of(count));
+    expect(allocate.mock.calls).toEqual([[32], [32 * 33]]);
   });
 
   test('are the receiver’s to keep when spread over chunks that are used again', () => {

@@ -220,15 +220,17 @@ export class Link implements BaseLink {
   #read(stream: Stream, maxFrameBytes: number, emit: (frame: Uint8Array) => void, onPart?: () => void): void {
     const reader = new FrameReader(maxFrameBytes, emit);
     const window = isMuxed(stream) ? lazyWindow(stream) : null;
-    const deliver = (data: Uint8Array): void => {
-      if (this.phase === 'closed') return;
+    const deliver = (data: Uint8Array): boolean => {
+      if (this.phase === 'closed') return false;
       this.hasReceived = true;
       window?.received(data.byteLength);
       try {
-        reader.push(data);
+        const isKept = reader.push(data);
         if (reader.isInFrame) onPart?.();
+        return isKept;
       } catch (error) {
         this.#owner.malformed(this, error);
+        return true;
       }
     };
     this.#path.read(stream, deliver);

@@ -24,6 +24,11 @@ export class MessageReader {
   #pieces: Uint8Array[] = [];
   #missing = 0;
 
+  /** True while the reader keeps a view of the bytes that it was given. */
+  get hasPieces(): boolean {
+    return this.#pieces.length > 0;
+  }
+
   /** Returns the messages that are complete with `data`, without their lengths. */
   decode(data: Bytes): Bytes[] {
     const messages: Bytes[] = [];

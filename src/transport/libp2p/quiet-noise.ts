@@ -4,6 +4,7 @@
  * update, a goodbye), so the error would be uncaught and end the process.
  */
 import { noise, type NoiseComponents } from '@libp2p/noise';
+import { freeBuffer } from '../../base/free-buffer.ts';
 import { noiseCrypto } from './noise-crypto.ts';
 import { encodeInPieces, encodeMessages, MessageReader } from './noise-framing.ts';
 import { SendJoiner } from './send-joiner.ts';
@@ -54,8 +55,13 @@ function writeDirectly(connection: EncryptedStream, data: Bytes): boolean {
   if (data.byteLength < IN_PIECES_BYTES) {
     socket.write(connection.encrypt(data));
   } else {
+    // The ciphertext belongs to the socket until the callback of its last write.
+    const pieces = encodeInPieces(data, connection.handshake.encrypt);
     socket.cork();
-    for (const piece of encodeInPieces(data, connection.handshake.encrypt)) socket.write(piece);
+    for (const piece of pieces.slice(0, -1)) socket.write(piece);
+    socket.write(pieces.at(-1)!, (error) => {
+      if (!error) for (const piece of pieces) freeBuffer(piece);
+    });
     socket.uncork();
   }
   // A write that the system has taken at once needs no wait, whatever `write` has returned.

@@ -17,7 +17,7 @@ export interface TcpStream extends AbstractMessageStream {
 /** Connection of noise. */
 export interface EncryptedStream extends AbstractMessageStream {
   /** `buffer`: the beginning of a message, if its rest has not arrived. */
-  decoder: Pick<MessageReader, 'decode'> & { readonly buffer?: Bytes };
+  decoder: Pick<MessageReader, 'decode' | 'hasPieces'> & { readonly buffer?: Bytes };
   readonly stream: TcpStream;
   encrypt: (data: Bytes) => Uint8Array;
   readonly handshake: {
