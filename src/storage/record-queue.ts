@@ -6,6 +6,7 @@
  *     key length u32 · value length u32 · key in the database · room for the header · value
  */
 import { bisect } from '../base/bisect.ts';
+import { freeBuffer } from '../base/free-buffer.ts';
 import { readU32LE, writeU32LE } from './bytes.ts';
 import { STATE_PREFIX_BYTES } from './keys.ts';
 import { RECORD_HEADER_BYTES } from './record.ts';
@@ -25,6 +26,8 @@ export class RecordQueue {
   /** Earlier slabs, oldest first, each with the number of the first record after it. */
   readonly #full: { readonly slab: Buffer; readonly end: number }[] = [];
   readonly #spare: Buffer[] = [];
+  /** Memory of large records, by their numbers, unless `find` has returned a view of it. */
+  readonly #owned = new Map<number, Buffer>();
   /** Slab and offset of each record. */
   #slabs: Buffer[] = [];
   #offsets: number[] = [];
@@ -53,6 +56,7 @@ export class RecordQueue {
     const slab = isShared ? this.#slab : Buffer.allocUnsafeSlow(bytes);
     const at = isShared ? this.#used : 0;
     if (isShared) this.#used += bytes;
+    else this.#owned.set(this.end, slab);
     writeU32LE(slab, at, key.length);
     writeU32LE(slab, at + 4, value.length);
     slab.set(prefix, at + KEY_AT);
@@ -75,7 +79,9 @@ export class RecordQueue {
     const place = bisect(0, count, (at) => this.#compare(at, key) < 0);
     if (place === count || this.#compare(place, key) !== 0) return undefined;
     const value = this.record(this.#first + place).subarray(RECORD_HEADER_BYTES);
-    return value.length > MAX_SHARED_BYTES ? value : Buffer.from(value);
+    if (value.length <= MAX_SHARED_BYTES) return Buffer.from(value);
+    this.#owned.delete(this.#first + place);
+    return value;
   }
 
   /** Returns the key in the database of a record, as a view. */
@@ -99,6 +105,11 @@ export class RecordQueue {
     this.#slabs = this.#slabs.slice(number - this.#first);
     this.#offsets = this.#offsets.slice(number - this.#first);
     this.#first = number;
+    for (const [owner, memory] of this.#owned) {
+      if (owner >= number) break;
+      this.#owned.delete(owner);
+      freeBuffer(memory);
+    }
     while ((this.#full[0]?.end ?? Infinity) <= number) {
       const { slab } = this.#full.shift()!;
       // A view that outlives its record is wrong at once, and not only under load.

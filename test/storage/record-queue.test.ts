@@ -31,3 +31,14 @@ test('a slab is overwritten when its last record is dropped', () => {
   queue.dropBefore(queue.end);
   expect(view.includes(0)).toBe(false);
 });
+
+test('a large record is freed when it is dropped, unless a reader has its value', () => {
+  const queue = new RecordQueue();
+  const value = Buffer.alloc(100_000, 'large');
+  for (let number = 0; number < 3; number++) queue.push(PREFIX, keyOf(number), value);
+  const views = [0, 1, 2].map((number) => queue.record(number));
+  const found = queue.find(keyOf(1))!;
+  queue.dropBefore(2);
+  expect(views.map(({ length }) => length === 0)).toEqual([true, false, false]);
+  expect(value.equals(found)).toBe(true);
+});
