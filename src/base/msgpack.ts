@@ -92,6 +92,13 @@ export function listHead(length: number): Uint8Array {
   return Uint8Array.of(0xdd, length >>> 24, length >>> 16, length >>> 8, length);
 }
 
+/** Returns the bytes in front of a byte string, as `pack` writes them. */
+export function bytesHead(length: number): Uint8Array {
+  if (length < 0x100) return Uint8Array.of(0xc4, length);
+  if (length < 0x1_0000) return Uint8Array.of(0xc5, length >>> 8, length);
+  return Uint8Array.of(0xc6, length >>> 24, length >>> 16, length >>> 8, length);
+}
+
 export class TooManyItems extends RangeError {}
 
 /**

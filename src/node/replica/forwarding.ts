@@ -6,6 +6,7 @@
  * are dropped.
  */
 import { isCount } from '../../base/count.ts';
+import { bytesHead, listHead, pack } from '../../base/msgpack.ts';
 import { KvorumError } from '../../errors.ts';
 import { decodeResult, encodeResult } from '../../machine/result.ts';
 import type { CommandResult } from '../../machine/types.ts';
@@ -49,10 +50,25 @@ export interface ResultFrame {
  */
 const ANSWER_FRAME_BYTES = 1024 * 1024;
 
+/** Size from which a command is a part of its frame, because a copy costs more than the part. */
+const OWN_PART_BYTES = 4 * 1024;
+
+/** The parts may be the commands themselves, which must not change until the frame is sent. */
 export function encodePropose(propose: ProposeFrame): Uint8Array[] {
   const { bootEpoch, request, timeoutMs, commands, traces = [] } = propose;
-  const body = [GROUP, bootEpoch, request, Math.max(0, Math.ceil(timeoutMs)), commands];
-  return packFrame(FRAME.propose, traces.length === 0 ? body : [...body, traces]);
+  const before = [GROUP, bootEpoch, request, Math.max(0, Math.ceil(timeoutMs))];
+  const after = traces.length === 0 ? [] : [traces];
+  if (commands.every(({ length }) => length < OWN_PART_BYTES)) {
+    return packFrame(FRAME.propose, [...before, commands, ...after]);
+  }
+  return [
+    Uint8Array.of(FRAME.propose),
+    listHead(before.length + 1 + after.length),
+    ...before.map((field) => pack(field)),
+    listHead(commands.length),
+    ...commands.flatMap((command) => [bytesHead(command.length), command]),
+    ...after.map((field) => pack(field)),
+  ];
 }
 
 export function decodePropose(bytes: Uint8Array): ProposeFrame {
