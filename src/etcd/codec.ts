@@ -4,7 +4,6 @@
  */
 import protobuf from 'protobufjs/minimal.js';
 
-import type { BlockWriter } from '../base/block-writer.ts';
 import { etcdError } from './errors.ts';
 import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from './layout.ts';
 import type { Message, MessageInit, MessageName } from './messages.ts';
@@ -67,11 +66,6 @@ export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequ
 /** Returns the bytes of the items of a field. Fields in a row are a message. */
 export function encodeField(field: Field, items: readonly unknown[]): Uint8Array {
   return withWriter((writer) => writeItems(writer, field, items).finish());
-}
-
-/** Like `encodeField`, but writes the bytes to `blocks`. */
-export function encodeFieldInto(blocks: BlockWriter, field: Field, items: readonly unknown[]): void {
-  withWriter((writer) => blocks.write(writeItems(writer, field, items).buf.subarray(0, writer.pos)));
 }
 
 /** Returns the bytes that precede a message or bytes of this length in a field. */

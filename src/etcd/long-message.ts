@@ -10,7 +10,7 @@ import { Buffer } from 'node:buffer';
 import type { BlockWriter } from '../base/block-writer.ts';
 import { budgetOf, type Hold } from '../base/budget.ts';
 import { STEP_WEIGHT, type Pace } from '../base/outflow.ts';
-import { decodeField, encodeField, encodeFieldHead, encodeFieldInto } from './codec.ts';
+import { decodeField, encodeField, encodeFieldHead } from './codec.ts';
 import { toJsonValue } from './gateway/json.ts';
 import { isOmitted, layoutOf, nestedLayout, type Field, type Fields, type Layout } from './layout.ts';
 import type { MessageInit, MessageName } from './messages.ts';
@@ -27,10 +27,17 @@ export class ListPart<T> {
   #json: Uint8Array | null = null;
 
   /** `isShared`: several responses send the part, so it keeps its items and all its encodings. */
-  constructor(weight: number, items: () => readonly T[], isShared = false) {
+  constructor(weight: number, items: (() => readonly T[]) | null, isShared = false) {
     this.weight = weight;
     this.#items = items;
     this.#isShared = isShared;
+  }
+
+  /** Returns a part whose items are in protobuf already, each with the tag of its field. */
+  static packed<T>(weight: number, chunks: readonly Uint8Array[]): ListPart<T> {
+    const part = new ListPart<T>(weight, null);
+    part.#chunks = chunks;
+    return part;
   }
 
   /** Returns the items in protobuf, each with the tag of the field. */
@@ -38,13 +45,6 @@ export class ListPart<T> {
     this.#chunks ??= chunksOf(field, this.#items!());
     if (!this.#isShared) this.#items = null;
     return this.#chunks;
-  }
-
-  /** Encodes the items now, and keeps nothing but their bytes in `blocks`. */
-  pack(field: Field, blocks: BlockWriter): void {
-    encodeFieldInto(blocks, field, this.#items!());
-    this.#chunks = blocks.take();
-    this.#items = null;
   }
 
   /** Returns the items in JSON, with commas between them. */
@@ -121,10 +121,18 @@ export function* partsOf<S, T>(
   weigh: (source: S) => number,
   convert: (source: S) => T,
 ): Iterable<ListPart<T>> {
+  for (const { weight, slice } of stepsOf(sources, weigh)) yield partOf(weight, slice, convert);
+}
+
+/** Cuts sources into slices of up to one step. */
+export function* stepsOf<S>(
+  sources: readonly S[],
+  weigh: (source: S) => number,
+): Iterable<{ readonly weight: number; readonly slice: readonly S[] }> {
   for (let from = 0, end = 0; from < sources.length; from = end) {
     let weight = weigh(sources[end++]!);
     for (; end < sources.length && weight + weigh(sources[end]!) <= STEP_WEIGHT; end++) weight += weigh(sources[end]!);
-    yield partOf(weight, sources.slice(from, end), convert);
+    yield { weight, slice: sources.slice(from, end) };
   }
 }
 

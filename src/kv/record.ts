@@ -351,7 +351,7 @@ function checksumSeed(revision: number, subOperation: number): number {
 }
 
 /** Writes seven bits in each byte, low bits first; values up to 2^53. */
-function writeVarint(bytes: Uint8Array, offset: number, value: number): number {
+export function writeVarint(bytes: Uint8Array, offset: number, value: number): number {
   invariant(value >= 0, 'a varint is not negative');
   let at = offset;
   let rest = value;

@@ -34,7 +34,7 @@ import { History } from './versions/history.ts';
 import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
 import { type KeyVersion, versionAt } from './versions/key-version.ts';
 import { RevisionGaps } from './versions/revision-gaps.ts';
-import { ValueCopier } from './versions/value-cache.ts';
+import { VALUE_LENDER, ValueCopier } from './versions/value-cache.ts';
 
 export interface FolderResult extends RangeResult {
   readonly folders: readonly Folder[];
@@ -263,11 +263,14 @@ export class StoreReader {
     return this.#visible.count(start, end);
   }
 
-  *#entriesOf(query: Pick<RangeQuery, 'keysOnly' | 'sizes'>, page: Page): Sliced<(KvEntry | KeyEntry)[]> {
+  *#entriesOf(
+    query: Pick<RangeQuery, 'keysOnly' | 'sizes' | 'lendsValues'>,
+    page: Page,
+  ): Sliced<(KvEntry | KeyEntry)[]> {
     const entries: (KvEntry | KeyEntry)[] = [];
-    const copier = new ValueCopier(page.valueBytes);
+    const taker = query.lendsValues === true ? VALUE_LENDER : new ValueCopier(page.valueBytes);
     for (const version of page.versions) {
-      entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version, copier));
+      entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version, taker));
       if (this.meter.endsStep(1)) yield;
     }
     return entries;

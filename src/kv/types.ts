@@ -94,6 +94,8 @@ export interface RangeQuery extends KeyRange {
   readonly maxBytes?: number;
   /** Return the size of each value with `keysOnly`. Default false. */
   readonly sizes?: boolean;
+  /** Values may be views of the cache, to which the caller never writes. Default false. */
+  readonly lendsValues?: boolean;
   /** Return not even one entry beyond `maxBytes`. Default false. */
   readonly strict?: boolean;
   /**

@@ -6,6 +6,7 @@
  */
 import type { NestedRange, NestedResponse } from '../../api/etcd-calls.ts';
 import type { ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
+import { LENDS_VALUES } from '../../api/lends-values.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { budgetOf, SMALL_ANSWER_BYTES, type Budget, type Hold } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
@@ -18,10 +19,19 @@ import type { Call, ResponseOf } from '../handler.ts';
 import { longList, LongResponse } from '../long-message.ts';
 import { bytesOf, isSingleKey, keyValueOf } from './key-values.ts';
 import { readWith, type ReadLimits } from './own-writes.ts';
-import { passesFilters, readsValues, Selection, SizeEstimate, type PageTaker } from './range/selection.ts';
+import {
+  isInKeyOrder,
+  passesFilters,
+  readsValues,
+  Selection,
+  SizeEstimate,
+  type PageTaker,
+} from './range/selection.ts';
 
 /** Limit on the attempts to read the current revision while compactions overtake the pages. */
 const MAX_ATTEMPTS = 3;
+
+const LENDING = { [LENDS_VALUES]: true };
 
 export type RangeAnswer = Omit<Extract<NestedResponse, { type: 'range' }>, 'type'>;
 type Consistency = ReadLimits['consistency'];
@@ -110,6 +120,7 @@ class PagedRead {
   readonly #call: Call;
   readonly #step: NestedRange;
   readonly #consistency: Consistency;
+  /** The values are encoded when they arrive, or together with a short answer. */
   readonly #mayPack: boolean;
   readonly #budget: Budget;
   /** Weight that the read may keep while it waits for a further page. */
@@ -120,7 +131,7 @@ class PagedRead {
     this.#call = call;
     this.#step = step;
     this.#consistency = consistency;
-    this.#mayPack = mayPack;
+    this.#mayPack = mayPack && isInKeyOrder(step);
     this.#budget = budgetOf(call.node);
     this.hold = this.#budget.hold(0);
   }
@@ -157,6 +168,7 @@ class PagedRead {
       selection = await this.#readFrom(this.#newSelection(), cursor);
     }
     const more = await selection.finish();
+    if (this.#mayPack) selection.packIfLong();
     this.hold.resize(selection.weight);
     return { revision, count, more, selection };
   }
@@ -244,6 +256,7 @@ class PagedRead {
       countOnly: step.countOnly,
       keysOnly: !readsValues(step),
       limit: Math.min(wanted, MAX_PAGE),
+      ...(this.#mayPack && LENDING),
       ...options,
     });
   }

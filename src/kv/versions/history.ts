@@ -20,7 +20,7 @@ import { ChangeCounts } from './change-counts.ts';
 import { heapOf, liveHeapOf } from './heap-cost.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
-import { ValueCache, type ValueCopier } from './value-cache.ts';
+import { ValueCache, type ValueTaker } from './value-cache.ts';
 import { corrupt, RecordReader, RecordWriter, historyKey } from '../record.ts';
 import { inParts, workOfRecord, type Sliced, type WorkMeter } from '../slices.ts';
 import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../types.ts';
@@ -132,22 +132,22 @@ export class History {
   // Reads
 
   /**
-   * Reads the entry of a version. `copier`: that of an answer with many entries. Throws ERR_CORRUPT
+   * Reads the entry of a version. `taker`: that of an answer with many entries. Throws ERR_CORRUPT
    * if the record is damaged or missing.
    */
-  entry(version: KeyVersion, copier?: ValueCopier): KvEntry {
+  entry(version: KeyVersion, taker?: ValueTaker): KvEntry {
     const { size } = version;
     const cached = this.#cache.find(version);
     if (cached === undefined) {
       const entry = this.storedEntry(version);
       const { value: bytes, contentType } = entry;
       this.#cache.add(version, bytes, contentType);
-      if (copier === undefined || size >= OWN_BUFFER_BYTES) return entry;
-      return entryOf(version, copier.copy({ bytes, at: 0, contentType }, size), contentType);
+      if (taker === undefined || size >= OWN_BUFFER_BYTES) return entry;
+      return entryOf(version, taker.take({ segment: { bytes, isLent: false }, at: 0, contentType }, size), contentType);
     }
     // The same work on all replicas, whatever their caches have.
     this.#meter.total += workOfRecord(size);
-    const value = copier?.copy(cached, size) ?? cached.bytes.slice(cached.at, cached.at + size);
+    const value = taker?.take(cached, size) ?? cached.segment.bytes.slice(cached.at, cached.at + size);
     return entryOf(version, value, cached.contentType);
   }
 

@@ -3,7 +3,8 @@
  * buffer and verifies two checksums, which takes most of the time of a list. A version never
  * changes, so nothing here can be out of date. The cache is no part of the replicated state.
  *
- * Values go in and out as copies. So a caller that writes to its value harms no later read.
+ * Values go in and out as copies. So a caller that writes to its value harms no later read. Only a
+ * server, which just encodes the values, gets views: see `VALUE_LENDER`.
  */
 import type { KeyVersion } from './key-version.ts';
 
@@ -25,15 +26,22 @@ const TAKE_ONE_OF = 4;
 
 interface Segment {
   readonly bytes: Uint8Array;
+  /** A view of the bytes was given out, so they must never be overwritten. */
+  isLent: boolean;
   readonly versions: KeyVersion[];
   usedBytes: number;
   heapBytes: number;
 }
 
 export interface CachedValue {
-  readonly bytes: Uint8Array;
+  readonly segment: Pick<Segment, 'bytes' | 'isLent'>;
   readonly at: number;
   readonly contentType: string | null;
+}
+
+/** Gives the values of one answer their memory. */
+export interface ValueTaker {
+  take(cached: CachedValue, size: number): Uint8Array;
 }
 
 export class ValueCache {
@@ -67,7 +75,7 @@ export class ValueCache {
     const heapBytes = VALUE_HEAP_BYTES + version.key.length + (contentType?.length ?? 0);
     const segment = this.#segmentFor(value.length, heapBytes);
     segment.bytes.set(value, segment.usedBytes);
-    this.#values.set(version, { bytes: segment.bytes, at: segment.usedBytes, contentType });
+    this.#values.set(version, { segment, at: segment.usedBytes, contentType });
     segment.versions.push(version);
     segment.usedBytes += value.length;
     segment.heapBytes += heapBytes;
@@ -85,25 +93,35 @@ export class ValueCache {
     }
     let bytes: Uint8Array | null = null;
     while (this.#segments.length > 0 && this.#bytes + SEGMENT_BYTES > this.#capacity) bytes = this.#dropOldest();
-    const segment = { bytes: bytes ?? new Uint8Array(SEGMENT_BYTES), versions: [], usedBytes: 0, heapBytes: 0 };
+    bytes ??= new Uint8Array(SEGMENT_BYTES);
+    const segment = { bytes, isLent: false, versions: [], usedBytes: 0, heapBytes: 0 };
     this.#segments.push(segment);
     this.#bytes += SEGMENT_BYTES;
     return segment;
   }
 
-  #dropOldest(): Uint8Array {
-    const { bytes, versions, heapBytes } = this.#segments.shift()!;
+  /** Returns the memory of the segment, if the next one may use it. */
+  #dropOldest(): Uint8Array | null {
+    const { bytes, isLent, versions, heapBytes } = this.#segments.shift()!;
     for (const version of versions) this.#values.delete(version);
     this.#bytes -= SEGMENT_BYTES + heapBytes;
-    return bytes;
+    return isLent ? null : bytes;
   }
 }
+
+/** Returns views instead of copies. They stay valid, and their owner must not write to them. */
+export const VALUE_LENDER: ValueTaker = {
+  take({ segment, at }, size) {
+    segment.isLent = true;
+    return segment.bytes.subarray(at, at + size);
+  },
+};
 
 /**
  * ValueCopier copies the small values of one answer into few buffers, which they share. Each buffer
  * has an overhead of several hundred bytes, which the memory budget does not count.
  */
-export class ValueCopier {
+export class ValueCopier implements ValueTaker {
   #buffer: ArrayBuffer | null = null;
   #used = 0;
   #copiedBytes = 0;
@@ -114,7 +132,7 @@ export class ValueCopier {
     this.#allBytes = allBytes;
   }
 
-  copy({ bytes, at }: CachedValue, size: number): Uint8Array {
+  take({ segment: { bytes }, at }: CachedValue, size: number): Uint8Array {
     if (this.#buffer === null || this.#used + size > this.#buffer.byteLength) {
       const expected = this.#allBytes === undefined ? this.#copiedBytes : this.#allBytes - this.#copiedBytes;
       // A caller that keeps one value keeps its whole buffer.

@@ -2,6 +2,7 @@
  * Puts, gets, deletes and lists. Each call validates its arguments, proposes a command
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
+import { LENDS_VALUES } from '../../api/lends-values.ts';
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
 import { checkCursorRange, type NamedBounds } from '../../base/list-cursor.ts';
 import { invalid } from '../../errors.ts';
@@ -128,6 +129,7 @@ export class KvApi {
       maxBytes: MAX_LIST_BYTES,
       knownCount: cursor?.count ?? null,
       sizes: options.sizes ?? false,
+      lendsValues: LENDS_VALUES in options,
     };
     const isLocal = this.#calls.isLocalRead(options, given);
     const { revision, entries, count, more } = await this.#calls.read(

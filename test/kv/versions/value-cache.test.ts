@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest';
 import { finish } from '../../../src/kv/slices.ts';
 import { KeyVersion } from '../../../src/kv/versions/key-version.ts';
-import { ValueCache, ValueCopier } from '../../../src/kv/versions/value-cache.ts';
+import { VALUE_LENDER, ValueCache, ValueCopier, type ValueTaker } from '../../../src/kv/versions/value-cache.ts';
 import type { KvEntry } from '../../../src/kv/types.ts';
 import * as fc from '../../support/property.ts';
 import { text } from '../../support/kv/memory-view.ts';
@@ -16,9 +16,9 @@ const versionOf = (revision: number, size: number): KeyVersion =>
 const valueOf = ({ modRevision, size }: KeyVersion): Buffer => Buffer.alloc(size, `${modRevision},`);
 
 /** Reads a version as the history does. Returns null if the cache lacks it. */
-function read(cache: ValueCache, version: KeyVersion, copier = new ValueCopier(0)): Uint8Array | null {
+function read(cache: ValueCache, version: KeyVersion, taker: ValueTaker = new ValueCopier(0)): Uint8Array | null {
   const cached = cache.find(version);
-  if (cached !== undefined) return copier.copy(cached, version.size);
+  if (cached !== undefined) return taker.take(cached, version.size);
   cache.add(version, valueOf(version), null);
   return null;
 }
@@ -37,7 +37,7 @@ test('any reads get the values of their versions, which stay as they are, within
         const cache = new ValueCache(200 * KIB);
         const copier = new ValueCopier(bytes);
         const versions = sizes.map((size, at) => versionOf(at + 1, size));
-        const values = reads.map((at) => read(cache, versions[at]!, copier));
+        const values = reads.map((at) => read(cache, versions[at]!, at % 8 === 0 ? VALUE_LENDER : copier));
         expect(values.filter((value, at) => value !== null && !valueOf(versions[reads[at]!]!).equals(value))).toEqual(
           [],
         );
@@ -77,6 +77,15 @@ test('a second list reads no record, and a caller that changes its values harms 
     ['second', null],
   ]);
   expect(get).not.toHaveBeenCalled();
+});
+
+test('a list that borrows its values copies none of them', () => {
+  const { store, put } = storeOf();
+  put('a', 'first');
+  const list = (): Uint8Array => (store.range({ ...ALL, lendsValues: true }).entries[0] as KvEntry).value;
+  expect(text(list())).toBe('first');
+  expect(text(list())).toBe('first');
+  expect(list().buffer === list().buffer).toBe(true);
 });
 
 test.each(['list', 'transaction'])('the small values of a %s share few buffers, cached or not', (kind) => {

@@ -2,14 +2,14 @@
 import { Buffer } from 'node:buffer';
 
 import type { NestedRange } from '../../../api/etcd-calls.ts';
-import { BlockWriter } from '../../../base/block-writer.ts';
+import { BLOCK_BYTES, BlockWriter } from '../../../base/block-writer.ts';
 import type { KvEntry } from '../../../kv/types.ts';
 import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf, type Pace } from '../../../base/outflow.ts';
 import { EtcdError } from '../../errors.ts';
-import { layoutOf } from '../../layout.ts';
-import { partsOf, type ListPart } from '../../long-message.ts';
+import { ListPart, partsOf, stepsOf } from '../../long-message.ts';
 import type { MessageInit } from '../../messages.ts';
 import { ENTRY_BYTES, keyValueOf, sizeOf, type Entry } from '../key-values.ts';
+import { packEntries } from './packed-entries.ts';
 
 /** Limit on the encoded size of one answer. */
 const MAX_RANGE_BYTES = 512 * 1024 * 1024;
@@ -20,8 +20,6 @@ const COMPARED_BYTES = 16;
 
 /** Parts that one step cuts from the entries. */
 const CUTS_A_STEP = 8;
-
-const KVS = layoutOf('RangeResponse').fields.find(({ name }) => name === 'kvs')!;
 
 type RangePart = ListPart<MessageInit<'KeyValue'>>;
 
@@ -78,7 +76,7 @@ export abstract class PageTaker {
 /** Collects the entries of an answer. With a limit, its memory does not grow with the range. */
 export class Selection extends PageTaker {
   /** Entries are encoded as they arrive, because a small entry takes far more as objects. */
-  readonly isPacked: boolean;
+  isPacked: boolean;
   readonly blocks = new BlockWriter();
   entries: Entry[] = [];
   /** Memory of the selection. */
@@ -101,7 +99,7 @@ export class Selection extends PageTaker {
     if (this.isPacked) return this.#packed;
     const parts: RangePart[] = [];
     const pace = this.#newPace();
-    for (const part of this.#partsOfEntries()) {
+    for (const part of partsOf(this.entries, weightOf, converterOf(this.step.keysOnly))) {
       parts.push(part);
       await pace.spend(part.weight / CUTS_A_STEP);
     }
@@ -116,11 +114,7 @@ export class Selection extends PageTaker {
   /** Frees what the answer does not need of the last page. */
   async condense(): Promise<void> {
     if (this.isPacked) {
-      for (const part of this.#partsOfEntries()) {
-        part.pack(KVS, this.blocks);
-        this.#packed.push(part);
-      }
-      this.entries = [];
+      this.#pack();
     } else if (this.entries.length > 2 * this.kept) {
       await this.#keepFirst(this.kept);
     }
@@ -133,8 +127,20 @@ export class Selection extends PageTaker {
     return this.taken >= this.kept;
   }
 
-  #partsOfEntries(): Iterable<RangePart> {
-    return partsOf(this.entries, weightOf, converterOf(this.step.keysOnly));
+  /** Packs a finished selection if it fills a block. A shorter answer is encoded at once. */
+  packIfLong(): void {
+    if (this.isPacked || this.#bytes < BLOCK_BYTES) return;
+    this.isPacked = true;
+    this.weight = this.#bytes;
+    this.#pack();
+  }
+
+  #pack(): void {
+    for (const { weight, slice } of stepsOf(this.entries, weightOf)) {
+      packEntries(this.blocks, slice, this.step.keysOnly);
+      this.#packed.push(ListPart.packed(weight, this.blocks.take()));
+    }
+    this.entries = [];
   }
 
   #count(entry: Entry, sign: 1 | -1): void {
