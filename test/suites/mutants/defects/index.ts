@@ -4,6 +4,7 @@
  */
 import type { Defect } from '../types.ts';
 import { billing } from './billing.ts';
+import { buffers } from './buffers.ts';
 import { calls } from './calls.ts';
 import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
@@ -74,4 +75,5 @@ export const DEFECTS: readonly Defect[] = [
   ...billing,
   ...cells,
   ...skips,
+  ...buffers,
 ];

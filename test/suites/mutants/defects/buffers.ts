@@ -1,0 +1,62 @@
+/** Defects in the ownership of buffers that are freed or lent (ADR 0117). */
+import { inArea } from '../types.ts';
+
+const PATH = 'src/transport/libp2p/direct-path.ts';
+
+export const buffers = [
+  ...inArea('transport', [
+    {
+      name: 'plaintext-of-a-frame-freed',
+      file: PATH,
+      about: 'A plaintext is not freed if a frame is a view of it.',
+      find: 'if (deliver(part)) isKept = true;',
+      replace: 'deliver(part);',
+    },
+    {
+      name: 'chunk-freed-within-a-message',
+      file: PATH,
+      about: 'A chunk of the socket stays until its last message is complete.',
+      find: 'if (!encrypted.decoder.hasPieces) this.#freeChunks();',
+      replace: 'this.#freeChunks();',
+    },
+    {
+      name: 'plaintext-in-a-freed-chunk',
+      file: PATH,
+      about: 'A message is not decrypted into a chunk that will be freed.',
+      find: '!isLarge && message instanceof',
+      replace: 'message instanceof',
+    },
+    {
+      name: 'libp2p-begins-within-a-frame',
+      file: PATH,
+      about: 'libp2p gets a header before the rest of a frame.',
+      find: 'this.#leaveFrame(muxer);\n      this.#chunks = [];',
+      replace: 'this.#chunks = [];',
+    },
+    {
+      name: 'ciphertext-freed-before-its-write',
+      file: 'src/transport/libp2p/quiet-noise.ts',
+      about: 'A ciphertext belongs to the socket until it is written.',
+      find: 'socket.uncork();',
+      replace: 'socket.uncork();\n    for (const piece of pieces) freeBuffer(piece);',
+    },
+  ]),
+  ...inArea('storage', [
+    {
+      name: 'found-record-freed',
+      file: 'src/storage/record-queue.ts',
+      about: 'A value that a read has returned stays valid after its flush.',
+      find: 'this.#owned.delete(this.#first + place);',
+      replace: '',
+    },
+  ]),
+  ...inArea('machine', [
+    {
+      name: 'lent-segment-overwritten',
+      file: 'src/kv/versions/value-cache.ts',
+      about: 'The cache never overwrites a value that it has lent.',
+      find: 'return isLent ? null : bytes;',
+      replace: 'return bytes;',
+    },
+  ]),
+];
