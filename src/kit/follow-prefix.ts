@@ -85,6 +85,11 @@ export class PrefixWatch {
     this.#changedAt = context.environment.now();
   }
 
+  /** For a `PutReader` whose watch has begun: each later put is delivered, or a gap follows. */
+  get revision(): number {
+    return this.#delivered;
+  }
+
   /** Resolves after the first `take` or `onGap`, or when the watch has ended. Never rejects. */
   ready(): Promise<void> {
     this.#running ??= inBackground(() => this.#run());

@@ -4,6 +4,7 @@
  */
 import { bytes, type Client, type Entry } from '../client/index.ts';
 import { Bulkhead } from '../base/bulkhead.ts';
+import type { LocalRead } from './read-floor.ts';
 
 /** Entries that are read for all shards together. If there are more, each shard reads its own. */
 const PAGE = 1000;
@@ -33,6 +34,7 @@ interface Source {
 export class JointReader {
   readonly #source: Source;
   readonly #prefix: string;
+  readonly #options: () => LocalRead;
   readonly #singleReads = new Bulkhead('reads of shards', MAX_SINGLE_READS, Infinity);
   #running: Promise<unknown> = Promise.resolve();
   /** Begins after the running request, so it sees all that its callers must see. */
@@ -41,7 +43,9 @@ export class JointReader {
   #asking: string[] = [];
   #largeUntil = 0;
 
-  constructor(source: Source, prefix: string) {
+  /** `options` is called when a request is sent. By default, the requests are linearizable. */
+  constructor(source: Source, prefix: string, options = (): LocalRead => ({})) {
+    this.#options = options;
     this.#source = source;
     this.#prefix = prefix;
   }
@@ -79,7 +83,7 @@ export class JointReader {
   async #list(first: string, last: string): Promise<JointPage | null> {
     const { client, environment } = this.#source;
     const range = { start: this.#prefix + first, end: `${this.#prefix}${last}0`, limit: PAGE };
-    const { entries, nextCursor, revision } = await client.with(bytes).list(range);
+    const { entries, nextCursor, revision } = await client.with(bytes).list({ ...range, ...this.#options() });
     if (nextCursor !== null) {
       this.#largeUntil = environment.now() + RETRY_MS;
       return null;

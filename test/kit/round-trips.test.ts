@@ -130,15 +130,20 @@ async function roundTripsOf(call: Call, caller: Caller): Promise<number> {
 test.each<[string, number, Call]>([
   ['a put', 1, ({ client }, name) => timeOf(() => client.put(name, 1))],
   ['a get', 1, ({ client }, name) => timeOf(() => client.get(name))],
-  ['an update', 2, ({ client }, name) => timeOf(() => client.update(name, (sum) => (sum ?? 0) + 1))],
-  ['an order', 2, order],
+  ['an update', 1, ({ client }, name) => timeOf(() => client.update(name, (sum) => (sum ?? 0) + 1))],
+  ['an order', 1, order],
   ['a lock, until its work begins', 1, lockWait],
   ['a lock with its release', 2, ({ client }, name) => timeOf(() => client.withLock(name, () => undefined))],
   ['a release, until a waiter at another follower has the lock', 1, handoff],
   ['a put, until a watch at another follower has it', 1, watchedPut],
-  ['a flow of three steps', 6, ({ checkOut }, name) => timeOf(() => checkOut(name))],
-  ['an event, until its handler begins', 5, ({ announce }, name) => timeOf(() => announce(name))],
 ])('%s: a follower needs %d round trips, and the leader no fewer', async (_, roundTrips, call) => {
   expect(await roundTripsOf(call, atFollower)).toBe(roundTrips);
   expect(await roundTripsOf(call, atLeader)).toBeGreaterThanOrEqual(roundTrips);
+});
+
+test.each<[string, number, Call]>([
+  ['a flow of three steps', 5, ({ checkOut }, name) => timeOf(() => checkOut(name))],
+  ['an event, until its handler begins', 3, ({ announce }, name) => timeOf(() => announce(name))],
+])('%s: %d round trips at a follower and at the leader', async (_, roundTrips, call) => {
+  expect([await roundTripsOf(call, atFollower), await roundTripsOf(call, atLeader)]).toEqual([roundTrips, roundTrips]);
 });

@@ -7,6 +7,7 @@ import { pause, sleep } from '../../base/environment.ts';
 import type { Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Database } from '../database/types.ts';
+import { floorOf } from '../read-floor.ts';
 import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { doneKey, insertDone } from './done.ts';
@@ -35,7 +36,7 @@ export class OutboxImport implements ShardWork {
     this.#database = database;
     this.#shard = shard;
     this.#onRows = onRows;
-    this.#source = new ClusterOutbox(context);
+    this.#source = new ClusterOutbox(context, shard);
     this.#source.onRows = () => this.#wake?.();
     this.#running = this.#run();
   }
@@ -86,7 +87,7 @@ export class OutboxImport implements ShardWork {
       { shard: this.#shard },
     );
     this.#onRows();
-    await client.txn({ then: removals });
+    await floorOf(this.#shard).track(client.txn({ then: removals }));
   }
 }
 

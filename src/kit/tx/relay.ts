@@ -26,6 +26,7 @@ import { invalidations } from '../cache/caches.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import { TopicKeys } from '../keys.ts';
 import { entryOf, groupsOf, retentionOf } from '../topic/event-entry.ts';
+import { floorOf } from '../read-floor.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { BATCH_ROWS, heldPosition, LostPositionsError, Outbox, timeOf, type Move, type OutboxRow } from './outbox.ts';
 import type { LastEvent } from '../topic/topic-list.ts';
@@ -549,7 +550,7 @@ export class Relay implements ShardWork {
     else if (!this.#hasPublished) puts.push(put(keys.publishedWithoutDatabase, String(last)));
     // A topic whose newest position is missing here is only looked after later.
     puts.push(...this.#newestPositions(events).slice(0, MAX_TXN_OPERATIONS - puts.length));
-    const { succeeded, responses } = await client.with(WRITTEN_JSON).txn(
+    const commit = client.with(WRITTEN_JSON).txn(
       {
         if: [
           ownedShard(this.#shard),
@@ -562,6 +563,7 @@ export class Relay implements ShardWork {
       },
       { signal: this.#shard.signal },
     );
+    const { succeeded, responses } = await floorOf(this.#shard).track(commit);
     if (succeeded) {
       this.#hasPublished = true;
       for (const group of groups) {

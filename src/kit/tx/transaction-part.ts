@@ -45,7 +45,7 @@ export class TransactionPart implements ServicePart {
   acquire(shard: Shard): Promise<ShardWork> {
     const { cell, database, service } = this.#context;
     if (shard.number !== firstShardOf(cell)) return Promise.resolve({ stop: () => Promise.resolve() });
-    const waiting = database === null ? new ClusterOutbox(this.#context) : null;
+    const waiting = database === null ? new ClusterOutbox(this.#context, shard) : null;
     const outbox = waiting ?? new Outbox(database!, nameInCell(service, cell), cell?.count, this.#lateRows);
     const starts = database === null ? null : new HeldStarts(this.#context, database, shard, this.#capacity);
     const relay = new Relay(this.#context, outbox, shard, this.#items, starts);

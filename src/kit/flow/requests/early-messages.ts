@@ -8,6 +8,7 @@ import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { txnWithRoom } from '../../calls/room-wait.ts';
 import { notMoved } from '../../cells/moved-mark.ts';
+import { floorOf } from '../../read-floor.ts';
 import type { KitContext, RequestContext } from '../../types.ts';
 import { isLoopMessage } from '../stored/loop-messages.ts';
 import { markerOf, mayStart } from '../stored/queue-markers.ts';
@@ -112,8 +113,8 @@ export async function removeTimers(
   // Before the commit, so that a crash can repeat a report, and cannot lose it.
   for (const error of dropped) context.report(error, { part: `flow ${run.flow}`, key: run.id });
   // A new run of the same id may have begun meanwhile, and needs its timers and messages.
-  const { succeeded } = await client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
-  return succeeded;
+  const commit = client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
+  return (await floorOf(shard).track(commit)).succeeded;
 }
 
 /** Whether a message is the marker of a run whose queue may take longer than a day. */

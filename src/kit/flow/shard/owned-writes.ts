@@ -5,6 +5,7 @@ import { isTransient } from '../../../base/retry.ts';
 import type { Guard, Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
+import { floorOf } from '../../read-floor.ts';
 import type { KitContext } from '../../types.ts';
 
 export interface OwnedWriteOptions {
@@ -32,7 +33,8 @@ export async function writeOwned(
       // A closed service has no client.
       const { client } = context;
       const then = await make();
-      const { succeeded } = await client.txn({ if: once === undefined ? guards : [...guards, once], then }, options);
+      const commit = client.txn({ if: once === undefined ? guards : [...guards, once], then }, options);
+      const { succeeded } = await floorOf(shard).track(commit);
       if (succeeded || once === undefined) return succeeded;
       // An earlier attempt has taken effect, unless the shard was lost.
       return (await client.txn({ if: guards, then: [] }, options)).succeeded;

@@ -11,6 +11,7 @@ import { KvorumError } from '../../../errors.ts';
 import { inBackground } from '../../background-context.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { isOutage, keepTrying } from '../../keep-trying.ts';
+import { floorOf } from '../../read-floor.ts';
 import type { KitContext } from '../../types.ts';
 import { operationsOf } from '../run/labels/label-keeper.ts';
 import { traitsOfRecord } from '../run/replay/flow-code.ts';
@@ -88,9 +89,12 @@ export class QueueReader {
       modRevision(key + LABELS_PART).is(stored?.modRevision ?? 0),
     ];
     const then = operationsOf(changes);
-    await client.txn({ if: [ownedShard(owner.shard), ...unchanged], then }, { signal }).catch((error: unknown) => {
-      // In a full store, the tags wait for the turn of their run.
-      if (!KvorumError.is(error, 'ERR_QUOTA')) throw error;
-    });
+    const commit = client.txn({ if: [ownedShard(owner.shard), ...unchanged], then }, { signal });
+    await floorOf(owner.shard)
+      .track(commit)
+      .catch((error: unknown) => {
+        // In a full store, the tags wait for the turn of their run.
+        if (!KvorumError.is(error, 'ERR_QUOTA')) throw error;
+      });
   }
 }

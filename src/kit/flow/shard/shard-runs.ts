@@ -14,12 +14,14 @@
  * A run that only waits stays in memory as long as there is room, which saves its next replay.
  * Otherwise it is "evicted": dropped from the memory, until a timer loads it again.
  */
-import { createRevision, del, put, type Guard, type Operation, type Shard } from '../../../client/index.ts';
+import { createRevision, del, put } from '../../../client/index.ts';
+import type { Guard, KeyEntry, Operation, Page, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Bulkhead } from '../../../base/bulkhead.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { JointReader } from '../../joint-reader.ts';
 import { joined, SHARDS, sortable } from '../../keys.ts';
+import { floorOf } from '../../read-floor.ts';
 import { ofShard } from '../../shard-report.ts';
 import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext, ShardWork } from '../../types.ts';
@@ -247,6 +249,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
   /** A timer was written at `revision`. */
   timer(key: string, revision: number): void {
     if (this.stopping.aborted) return;
+    floorOf(this.shard).raise(revision);
     const [due = '', flow = '', id = '', cause = ''] = key
       .slice(this.context.keys.timers(this.shard.number).length)
       .split('/')
@@ -715,6 +718,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
     void this.recover();
     const start = keys.timers(this.shard.number);
     const end = `${start}${sortable(Math.ceil(environment.wallNow() + HORIZON_MS))}`;
+    const range = { start, end, limit: PAGE };
+    const floor = floorOf(this.shard);
     const take = ({ entries, revision }: TimerPage): void => {
       this.#firstRevision = Math.min(this.#firstRevision, revision);
       this.scans++;
@@ -723,14 +728,16 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
     const readAlone = async (): Promise<void> => {
       let cursor: string | null = null;
       while (!this.stopping.aborted) {
-        const page = await client.keys({ start, end, limit: PAGE, ...(cursor !== null && { cursor }) });
+        const page: Page<KeyEntry> = await (cursor === null
+          ? floor.readLatest(() => client.keys(range))
+          : client.keys({ ...range, cursor }));
         take(page);
         cursor = page.nextCursor;
         if (cursor === null) return;
       }
     };
     const { timerReader } = this.#options;
-    const all = await timerReader.read(this.shard.number);
+    const all = await floor.readLatest(() => timerReader.read(this.shard.number));
     if (all === null) await timerReader.alone(readAlone);
     else take(all);
     for (const { name, isLoop } of this.#options.flows.values()) {

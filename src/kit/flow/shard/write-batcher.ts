@@ -6,6 +6,7 @@
 import { MAX_TXN_OPERATIONS } from '../../../api/client-limits.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
+import { floorOf } from '../../read-floor.ts';
 import type { KitContext } from '../../types.ts';
 import type { JournalCopies } from '../copies/journal-copies.ts';
 import { writeOwned, type OwnedWriteOptions } from './owned-writes.ts';
@@ -128,8 +129,9 @@ export class WriteBatcher {
     try {
       const guards = [...shards].map((shard) => ownedShard(shard));
       const conditions = [...guards, ...writes.flatMap(({ options }) => options.once ?? [])];
-      const { succeeded } = await this.#context.client.txn({ if: conditions, then }, { timeout: TIMEOUT });
-      return succeeded;
+      const commit = this.#context.client.txn({ if: conditions, then }, { timeout: TIMEOUT });
+      for (const shard of shards) void floorOf(shard).track(commit);
+      return (await commit).succeeded;
     } catch {
       // Each write is repeated, and reports its own error.
       return false;

@@ -18,6 +18,7 @@ import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, ListOptions, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { inParallel } from '../../in-parallel.ts';
+import type { LocalRead } from '../../read-floor.ts';
 import {
   BARRIER_PART,
   BARRIER_TEXT,
@@ -175,17 +176,19 @@ export class Journal {
 
   /**
    * Reads a run. `key`: key of its record. Resolves with null if the run does not exist, and with
-   * the revision of the read. `known`: its messages, which are then not read.
+   * the revision of the read. `known`: its messages, which are then not read. `options` apply only
+   * without `known`.
    */
   static async read(
     client: Client,
     key: string,
     known?: readonly Message[],
+    options: LocalRead = {},
   ): Promise<{ journal: Journal | null; revision: number }> {
     const end = key + CHILDREN_PART;
     const { revision, entries } = await (known
       ? readAroundMessages(client, key)
-      : readAll(client, { start: key, end }));
+      : readAll(client, { start: key, end }, options));
     const record = entries.find((entry) => entry.key === key);
     if (record === undefined) return { journal: null, revision };
     const journal = new Journal(record);
@@ -617,15 +620,15 @@ export class Journal {
   }
 
   /** Reads messages that came after the run was read. Resolves with the revision. */
-  async readMessages(client: Client): Promise<number> {
-    const { revision, entries } = await readAll(client, { prefix: `${this.key}m/` });
+  async readMessages(client: Client, options: LocalRead = {}): Promise<{ readonly revision: number }> {
+    const { revision, entries } = await readAll(client, { prefix: `${this.key}m/` }, options);
     this.#takeMessages(entries);
-    return revision;
+    return { revision };
   }
 
   /** Reads messages that are newer than all that the run has. */
-  async addMessages(client: Client, ids: readonly string[]): Promise<void> {
-    const entries = await inParallel(ids, (id) => client.get(this.#messageKey(id)));
+  async addMessages(client: Client, ids: readonly string[], options: LocalRead = {}): Promise<void> {
+    const entries = await inParallel(ids, (id) => client.get(this.#messageKey(id), options));
     const known = new Set(this.#messages.map(({ id }) => this.#messageKey(id)));
     this.#takeMessages(
       entries.flatMap((entry) => (entry === null || known.has(entry.key) ? [] : entry)),
@@ -839,8 +842,9 @@ export function decisionsKey(run: string): string {
 export async function readAll(
   client: Client,
   span: Pick<ListOptions, 'prefix' | 'start' | 'end'>,
+  options: LocalRead = {},
 ): Promise<{ readonly revision: number; readonly entries: readonly Entry[] }> {
-  const first = await client.list({ ...span, limit: 1000 });
+  const first = await client.list({ ...span, ...options, limit: 1000 });
   const entries = [...first.entries];
   for (let cursor = first.nextCursor; cursor !== null;) {
     const page = await client.list({ ...span, limit: 1000, cursor });

@@ -3,13 +3,14 @@
  * to its topic in one transaction, so no event is lost or doubled.
  */
 import { textOf } from '../../../base/utf8.ts';
-import { bytes, del, json, put, type KeyEntry, type Operation } from '../../../client/index.ts';
+import { bytes, del, json, put, type Operation, type Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { txnWithRoom } from '../../calls/room-wait.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
 import { shardOf, sortable } from '../../keys.ts';
+import { floorOf, type ReadFloor } from '../../read-floor.ts';
 import { parseRecord } from '../../text-client.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
@@ -66,6 +67,8 @@ export class ClusterOutbox implements RelaySource {
   onRows: () => void = () => undefined;
   readonly #context: KitContext;
   readonly #watch: PrefixWatch;
+  /** An old read would show rows that are published already, or lack the row of an event. */
+  readonly #floor: ReadFloor;
   /** Keys of all rows that were read and are not published. */
   readonly #keys = new Map<number, string>();
   readonly #held = new Map<string, OutboxRow[]>();
@@ -75,10 +78,21 @@ export class ClusterOutbox implements RelaySource {
   /** There may be keys that were not listed. */
   #hasMore = true;
 
-  constructor(context: KitContext) {
+  constructor(context: KitContext, shard: Shard) {
     this.#context = context;
-    const wake = (): void => this.#wake();
-    this.#watch = followPrefix(context, { prefix: context.keys.outbox, part: 'outbox', onPut: wake, onGap: wake });
+    this.#floor = floorOf(shard);
+    this.#watch = followPrefix(context, {
+      prefix: context.keys.outbox,
+      part: 'outbox',
+      onPut: ({ modRevision }) => {
+        this.#floor.raise(modRevision);
+        this.#wake();
+      },
+      onGap: () => {
+        this.#floor.reset();
+        this.#wake();
+      },
+    });
     void this.#watch.ready();
   }
 
@@ -108,8 +122,12 @@ export class ClusterOutbox implements RelaySource {
     return Promise.resolve([]);
   }
 
-  /** Called when the relay begins, and after each error: all rows are read again. */
+  /**
+   * Called when the relay has read `o`, as it does at its start and after each error: all rows are
+   * read again. That read must not be older than that of `o`, which a late commit may have moved.
+   */
   lastPosition(): Promise<number> {
+    this.#floor.reset();
     this.#keys.clear();
     this.#held.clear();
     this.#waiting = [];
@@ -144,13 +162,14 @@ export class ClusterOutbox implements RelaySource {
     this.#hasMore = false;
     const { client, keys } = this.#context;
     const known = new Set(this.#keys.values());
-    const found: KeyEntry[] = [];
-    let cursor: string | undefined;
-    do {
-      const { entries, nextCursor } = await client.keys({ prefix: keys.outbox, limit: PAGE, cursor });
-      found.push(...entries.filter(({ key }) => !known.has(key)));
-      cursor = nextCursor ?? undefined;
-    } while (cursor !== undefined);
+    const range = { prefix: keys.outbox, limit: PAGE };
+    let page = await this.#floor.read(client, (options) => client.keys({ ...range, ...options }));
+    const all = [...page.entries];
+    while (page.nextCursor !== null) {
+      page = await client.keys({ ...range, cursor: page.nextCursor });
+      all.push(...page.entries);
+    }
+    const found = all.filter(({ key }) => !known.has(key));
     this.#waiting = found.toSorted((a, b) => a.createRevision - b.createRevision).map(({ key }) => key);
   }
 
@@ -159,11 +178,13 @@ export class ClusterOutbox implements RelaySource {
     const client = this.#context.client.with(bytes);
     // Usually the keys follow each other, so that one request is enough.
     const sorted = keys.toSorted();
-    const page = await client.list({ start: sorted[0]!, end: `${sorted.at(-1)}0`, limit: keys.length });
+    // The floor has the revision of their list, so a key that is absent now was deleted.
+    const options = this.#floor.options(this.#context.client);
+    const page = await client.list({ start: sorted[0]!, end: `${sorted.at(-1)}0`, limit: keys.length, ...options });
     const listed = new Map(page.entries.map((entry) => [entry.key, entry]));
     const events = await Promise.all(
       keys.map(async (key) => {
-        const entry = listed.get(key) ?? (await client.get(key));
+        const entry = listed.get(key) ?? (await client.get(key, options));
         return entry && (eventOf(textOf(entry.value) ?? '') ?? (await this.#readEncoded(key)));
       }),
     );

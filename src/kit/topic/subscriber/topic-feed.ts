@@ -6,6 +6,7 @@ import { bytes, type Entry } from '../../../client/index.ts';
 import { followPrefix, type PrefixWatch } from '../../follow-prefix.ts';
 import { JointReader } from '../../joint-reader.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
+import { localRead, type LocalRead } from '../../read-floor.ts';
 import { eventsOf, parseEntryKey, type RawEvent } from '../event-entry.ts';
 import type { KitContext } from '../../types.ts';
 import { ShardQueue, type EventPage } from './shard-queue.ts';
@@ -24,7 +25,7 @@ export class TopicFeed {
   constructor(context: KitContext, topic: string) {
     this.#context = context;
     this.#keys = new TopicKeys(topic);
-    this.#reader = new JointReader(context, this.#keys.allEvents);
+    this.#reader = new JointReader(context, this.#keys.allEvents, () => this.#readOptions);
     this.#watch = followPrefix(context, {
       prefix: this.#keys.allEvents,
       part: `topic ${this.#keys.prefix}`,
@@ -54,6 +55,11 @@ export class TopicFeed {
     await this.#watch.stop();
   }
 
+  /** A subscriber writes no event, so its floor (read-floor.ts) is the revision of its watch. */
+  get #readOptions(): LocalRead {
+    return localRead(this.#context.client, this.#watch.revision);
+  }
+
   async #list(shard: number, after: number): Promise<EventPage> {
     // Events that are put after the list are delivered by the watch, or are followed by a gap.
     await this.#watch.ready();
@@ -65,7 +71,7 @@ export class TopicFeed {
     const { signal } = this.#end;
     const range = { start: this.#keys.event(shard, after + 1), end: endOf(this.#keys.events(shard)) };
     const { entries, nextCursor } = await this.#reader.alone(() =>
-      this.#context.client.with(bytes).list({ ...range, limit: PAGE, signal }),
+      this.#context.client.with(bytes).list({ ...range, ...this.#readOptions, limit: PAGE, signal }),
     );
     return { events: entries.flatMap(eventsIn), hasMore: nextCursor !== null };
   }

@@ -9,6 +9,7 @@
  */
 import { exists } from '../../../../client/index.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
+import { floorOf } from '../../../read-floor.ts';
 import { lossesText, MAX_LOSSES } from '../../record/describe-run.ts';
 import type { AttemptControl } from '../../repair/attempt-control.ts';
 import type { Journal } from '../../stored/journal.ts';
@@ -59,5 +60,8 @@ async function countOwner({ context, shard, stopping }: RunOwner, journal: Journ
   // The run may have ended when a late request arrives.
   const guards = [ownedShard(shard), exists(journal.key)];
   const then = [journal.countOwner()];
-  await context.client.txn({ if: guards, then }, { timeout: COUNT_TIMEOUT, signal: stopping }).catch(() => undefined);
+  const commit = context.client.txn({ if: guards, then }, { timeout: COUNT_TIMEOUT, signal: stopping });
+  await floorOf(shard)
+    .track(commit)
+    .catch(() => undefined);
 }

@@ -1,13 +1,14 @@
 /** Reads a run whose timer is due, and finds out what may have happened to it before. */
 import { Backoff } from '../../../../base/backoff.ts';
 import { pause } from '../../../../base/environment.ts';
-import type { Client } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { floorOf } from '../../../read-floor.ts';
 import { wakeChildren } from '../../children/run-children.ts';
 import { catchUp } from '../../copies/catch-up.ts';
 import { isWriteLost } from '../../copies/find-lost-writes.ts';
 import { hasBegunEmpty } from '../../copies/marks.ts';
 import { startForMessages } from '../../loops/idle-loops.ts';
+import { NOW } from '../../requests/requests.ts';
 import type { FinishedRun } from '../../stored/records.ts';
 import { Journal } from '../../stored/journal.ts';
 import { isUnbegun } from '../replay/flow-code.ts';
@@ -39,14 +40,22 @@ export async function loadRun(owner: RunOwner, run: Resident): Promise<LoadedRun
   const key = context.keys.run(flow.name, id);
   const backoff = new Backoff(context.environment);
   const trustedAfter = await owner.recover();
+  // A run that has backed off or was held has entries, and a local read of it would be in vain.
+  let mayBeNew = wakeUps.timers.has(context.keys.timer(NOW, flow.name, id, '')) && run.holds === 0 && !run.wasEvicted;
   while (!stopping.aborted) {
     try {
       const { count } = wakeUps;
       const { scans } = owner;
       const backlog = owner.takeBacklog(run);
-      const deliveredUntil = backlog === null ? owner.deliveredUntil : NO_DELIVERIES;
-      const { journal, revision } = await owner.load(run, () => readJournal(context.client, key, backlog));
+      const mayBeLocal = mayBeNew && backlog === null;
+      mayBeNew = false;
+      const deliveredBefore = owner.deliveredUntil;
+      const read = (): Promise<ReadJournal> => (mayBeLocal ? readNewRun(owner, key) : readJournal(owner, key, backlog));
+      const { journal, revision } = await owner.load(run, read);
       if (backlog !== null && journal?.createRevision !== backlog.createRevision) continue;
+      // A backlog or a local read may lack messages that have been delivered.
+      const mayLackMessages = backlog !== null || (mayBeLocal && journal?.entries.size === 0);
+      const deliveredUntil = mayLackMessages ? NO_DELIVERIES : deliveredBefore;
       const messagesRead = { revision: backlog?.revision ?? revision, scans: backlog?.scans ?? scans };
       if (requests.hasAny) await requests.read(journal, revision);
       if (journal !== null) {
@@ -69,8 +78,24 @@ export async function loadRun(owner: RunOwner, run: Resident): Promise<LoadedRun
   return null;
 }
 
-async function readJournal(client: Client, key: string, backlog: Backlog | null): Promise<ReadJournal> {
-  const read = await Journal.read(client, key, backlog?.messages);
+/**
+ * Reads a run that has probably just started, if possible without a round trip. A run without
+ * entries has no wait and no child, so nothing is concluded from a key that the read lacks. Any
+ * other result, also that the run does not exist, is read again linearizably.
+ */
+async function readNewRun(owner: RunOwner, key: string): Promise<ReadJournal> {
+  const { client } = owner.context;
+  const floor = floorOf(owner.shard);
+  if (floor.options(client).minRevision !== undefined) {
+    const read = await floor.read(client, (options) => Journal.read(client, key, undefined, options));
+    if (read.journal?.entries.size === 0) return read;
+  }
+  return await readJournal(owner, key, null);
+}
+
+async function readJournal({ context, shard }: RunOwner, key: string, backlog: Backlog | null): Promise<ReadJournal> {
+  const { client } = context;
+  const read = await floorOf(shard).readLatest(() => Journal.read(client, key, backlog?.messages));
   // Before the function is called, so that it gets its results in their stored order.
   await read.journal?.readOutcomes(client);
   return read;

@@ -6,6 +6,7 @@ import { isTransient } from '../../../../base/retry.ts';
 import { modRevision } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
+import { floorOf } from '../../../read-floor.ts';
 import { Journal } from '../../stored/journal.ts';
 import { LabelKeeper } from '../labels/label-keeper.ts';
 import { PROBLEM_FLOW } from '../labels/problem-hook.ts';
@@ -96,7 +97,8 @@ export class UnknownFlows {
     labels.update();
     const then = journal.write().operations;
     const guards = [ownedShard(shard), modRevision(key).is(entry.modRevision)];
-    if (then.length > 0 && !(await context.client.txn({ if: guards, then }, { signal })).succeeded) return;
+    const commit = then.length === 0 ? null : context.client.txn({ if: guards, then }, { signal });
+    if (commit !== null && !(await floorOf(shard).track(commit)).succeeded) return;
     [run.isStuck, run.isDue] = [true, false];
     if (!labels.isQuiet) run.alertAt = Infinity;
   }

@@ -3,6 +3,7 @@
  * The watch of the timers names each new message, in the order of their commits. So the run gets
  * only these, unless the watch may have missed one. `continueAsNew` passes the backlog on.
  */
+import { floorOf } from '../../../read-floor.ts';
 import type { Journal } from '../../stored/journal.ts';
 import type { LoadedRun } from '../journal/load-run.ts';
 import type { Backlog, MessagesRead, OwnedRun, RunOwner, WakeUps } from '../run-types.ts';
@@ -35,21 +36,27 @@ export class MessageReader {
     return { ...this.#read, createRevision, messages, announced: this.#wakeUps.announced };
   }
 
-  /** Reads the messages of which the owner has heard. */
+  /** Reads the messages whose timers have come. A local read has these, and may lack newer ones. */
   async readNews(): Promise<void> {
-    const { scans, context } = this.#owner;
-    const { announced, messageRevision: revision } = this.#wakeUps;
+    const { scans, context, shard } = this.#owner;
+    if (scans !== this.#read.scans) return await this.readAll();
+    const { client } = context;
+    const floor = floorOf(shard);
+    const { announced, messageRevision } = this.#wakeUps;
     const ids = [...announced].flatMap(([id, at]) => (at > this.#read.revision ? id : []));
-    if (scans !== this.#read.scans || ids.length * MESSAGES_PER_REQUEST >= this.#journal.messages.length)
-      return await this.readAll();
-    await this.#journal.addMessages(context.client, ids);
-    this.#readUpTo({ revision, scans });
+    if (ids.length * MESSAGES_PER_REQUEST >= this.#journal.messages.length) {
+      const { revision } = await floor.read(client, (options) => this.#journal.readMessages(client, options));
+      return this.#readUpTo({ revision, scans });
+    }
+    await this.#journal.addMessages(client, ids, floor.options(client));
+    this.#readUpTo({ revision: messageRevision, scans });
   }
 
   /** Also reads the messages whose timers are still on their way. */
   async readAll(): Promise<void> {
-    const { scans, context } = this.#owner;
-    this.#readUpTo({ revision: await this.#journal.readMessages(context.client), scans });
+    const { scans, context, shard } = this.#owner;
+    const { revision } = await floorOf(shard).readLatest(() => this.#journal.readMessages(context.client));
+    this.#readUpTo({ revision, scans });
   }
 
   #readUpTo(read: MessagesRead): void {
