@@ -33,9 +33,14 @@ export const GENERATORS = {
     const { planWorld } = await import('../kit/flow/generated/cases.ts');
     const { playLoops } = await import('../kit/flow/generated/loop-world.ts');
     const { playWorld } = await import('../kit/flow/generated/world.ts');
+    const { playLag } = await import('../kit/local-reads/lag-world.ts');
     const { faults } = await playWorld(planWorld(seed, FLOW_CASES, false), { log });
     const loops = await playLoops(seed, {});
-    return [...Array.from(faults, ([id, all]) => `${id}: ${all.join('; ')}`), ...loops.faults];
+    return [
+      ...Array.from(faults, ([id, all]) => `${id}: ${all.join('; ')}`),
+      ...loops.faults,
+      ...(await playLag(seed)),
+    ];
   },
 
   async owners(seed, log) {

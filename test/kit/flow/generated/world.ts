@@ -16,6 +16,7 @@ import * as kit from '../../../../src/kit/index.ts';
 import { ServiceKeys, shardOf, sortable } from '../../../../src/kit/keys.ts';
 import { Random } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
+import { delayEvents, divertLocalReads } from '../../local-reads/late-client.ts';
 import { kitEnvironment } from '../../sim.ts';
 import { Accounts } from './accounts.ts';
 import { Books, HOUR_MS, receiptOf } from './books.ts';
@@ -67,6 +68,8 @@ const MAX_HOURS = 30;
 /** Time in which a run gets from its timer to its third step, if each statement is slow. */
 const MAX_TOSS_MS = 15_000;
 const RELAY_LOOK_MS = 10;
+/** Delay of a batch of watch events in every third world: longer than several commits. */
+const MAX_EVENT_DELAY_MS = 30;
 /** Room for about 20 waiting runs. Half of the processes evict the others. */
 const SMALL_IDLE_BYTES = 300_000;
 /** Life of a row in kit_runs. The input of a scheduled run is its time. */
@@ -208,7 +211,11 @@ class World {
           },
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
-        for (const client of this.#site.clientsIn(options)) this.#costs.watch(client);
+        for (const client of this.#site.clientsIn(options)) {
+          this.#costs.watch(client);
+          divertLocalReads(client, 'oldest');
+          if (this.#plan.seed % 3 === 0) delayEvents(client, own, () => own.random() * MAX_EVENT_DELAY_MS);
+        }
         const orders = service('orders', {
           ...options,
           cluster: this.#site.clusterOf(options),

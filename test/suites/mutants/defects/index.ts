@@ -17,6 +17,7 @@ import { gossip } from './gossip.ts';
 import { heap } from './heap.ts';
 import { inputs } from './inputs.ts';
 import { kit } from './kit.ts';
+import { kitLocalReads } from './kit-local-reads.ts';
 import { localReads } from './local-reads.ts';
 import { lostWrites } from './lost-writes.ts';
 import { machine } from './machine.ts';
@@ -63,6 +64,7 @@ export const DEFECTS: readonly Defect[] = [
   ...updates,
   ...transactions,
   ...localReads,
+  ...kitLocalReads,
   ...kit,
   ...flows,
   ...runLists,
