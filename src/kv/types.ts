@@ -137,9 +137,10 @@ export interface RecordView {
   delete(key: Uint8Array): void;
   /**
    * Like `put`, for a record that is never overwritten. Its key must be greater than all keys that
-   * were appended before. Key and value are copied.
+   * were appended before. Key and value are copied. `tail`: the bytes of which the end of `value`
+   * is a copy. If they lie in a log entry, its checksum saves a pass over them.
    */
-  append(key: Uint8Array, value: Uint8Array): void;
+  append(key: Uint8Array, value: Uint8Array, tail?: Uint8Array): void;
   /** Deletes an appended record. Its key must not be used again, not even by `get`. */
   erase(key: Uint8Array): void;
   /**

@@ -61,6 +61,8 @@ export class RecordQueue {
     writeU32LE(slab, at + 4, value.length);
     slab.set(prefix, at + KEY_AT);
     slab.set(key, at + OWN_KEY_AT);
+    // A layout version of 0 says that the header is not written yet.
+    slab[at + valueAt - 1] = 0;
     slab.set(value, at + valueAt);
     this.#slabs.push(slab);
     this.#offsets.push(at);

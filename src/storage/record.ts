@@ -13,6 +13,7 @@ import { KvorumError, invariant } from '../errors.ts';
 import { pack, unpack } from '../base/msgpack.ts';
 import type { Entry, EntryKind } from '../raft/types.ts';
 import { readU32LE, readU64LE, writeU32LE, writeU64LE } from './bytes.ts';
+import { checksumOfPart, continueChecksum, DERIVED_FROM_BYTES } from './crc32-parts.ts';
 import { KIND, STATE_PREFIX_BYTES } from './keys.ts';
 
 export const RECORD_VERSION = 1;
@@ -163,6 +164,20 @@ export function encodeRun(entries: readonly Entry[]): Uint8Array {
   return bytes;
 }
 
+/** Returns the CRC-32 of `encodeRun(entries)` from those of large entries; undefined for small. */
+export function checksumOfRun(entries: readonly Entry[], run: Uint8Array): number | undefined {
+  if (run.length < entries.length * DERIVED_FROM_BYTES) return undefined;
+  let checksum = 0;
+  let at = 0;
+  for (const entry of entries) {
+    const checkedFrom = at + LENGTH_BYTES + 4;
+    checksum = crc32(run.subarray(at, checkedFrom), checksum);
+    at += lengthInRun(entry);
+    checksum = continueChecksum(checksum, readU32LE(run, checkedFrom - 4), at - checkedFrom);
+  }
+  return checksum;
+}
+
 /**
  * Decodes `count` entries of a run after skipping `skip`. Throws as `decodeEntry`, or the error
  * from `cutOff` if the run has fewer entries.
@@ -195,6 +210,19 @@ export function completeState(key: Uint8Array, bytes: Uint8Array): Uint8Array {
   bytes[4] = RECORD_VERSION;
   writeU32LE(bytes, 0, crc32(bytes.subarray(4), crc32(key)));
   return bytes;
+}
+
+/**
+ * Like `completeState`, if `bytes` end with a copy of `tail`, a view of the entry record `entry`.
+ * The checksum comes from that of the entry, so it also shows damage on the way from there. Does
+ * nothing if `tail` is not nearly all of the entry.
+ */
+export function completeFromEntry(key: Uint8Array, bytes: Uint8Array, tail: Uint8Array, entry: Uint8Array): void {
+  const checksum = checksumOfPart(entry.subarray(4), readU32LE(entry, 0), tail);
+  if (checksum === null) return;
+  bytes[4] = RECORD_VERSION;
+  const seed = crc32(bytes.subarray(4, bytes.length - tail.length), crc32(key));
+  writeU32LE(bytes, 0, continueChecksum(seed, checksum, tail.length));
 }
 
 /** Returns the value, a view of `bytes`. `key` is the state machine's own key. */

@@ -12,10 +12,12 @@
 import { NO_BYTES } from '../base/bytes.ts';
 import { invariant, KvorumError } from '../errors.ts';
 import { byteString } from './bytes.ts';
+import { DERIVED_FROM_BYTES } from './crc32-parts.ts';
 import { firstOf, type Engine, type EngineBatch } from './engine.ts';
 import { KIND, STATE_PREFIX_BYTES, kindKey, smallKey, keyAfter, keyGeneration, stateKey, stateRange } from './keys.ts';
 import { RecordQueue } from './record-queue.ts';
 import {
+  completeFromEntry,
   completeState,
   corrupt,
   decodeNumbers,
@@ -25,6 +27,7 @@ import {
   encodeState,
   encodeValue,
   RECORD_HEADER_BYTES,
+  RECORD_VERSION,
   stateBody,
 } from './record.ts';
 import { Receiver } from './snapshot-receiver.ts';
@@ -106,6 +109,8 @@ export class StoredState implements StateStore, BatchWriter {
   #stagedUnits = 0;
   #open: Operation[] = [];
   #openBytes = 0;
+  /** Record of the entry that is being applied. */
+  #entry: Uint8Array | undefined;
   #openUnit = 1;
   #overlayBytes = 0;
   /** Batch with the first appended records of the oldest unit. The queue gets it later. */
@@ -184,9 +189,16 @@ export class StoredState implements StateStore, BatchWriter {
     this.#write(key, null, 0, false);
   }
 
-  append(key: Uint8Array, value: Uint8Array): void {
+  beginEntry(record: Uint8Array | undefined): void {
+    this.#entry = record;
+  }
+
+  append(key: Uint8Array, value: Uint8Array, tail = NO_BYTES as Uint8Array): void {
     invariant(this.#appended.isAfterLast(key), 'records are appended in the order of their keys');
     this.#appended.push(stateKey(this.#generation), key, value);
+    if (tail.length >= DERIVED_FROM_BYTES && this.#entry !== undefined) {
+      completeFromEntry(key, this.#appended.record(this.#appended.end - 1), tail, this.#entry);
+    }
     this.#count(key.length + value.length + OVERHEAD_BYTES);
   }
 
@@ -201,6 +213,7 @@ export class StoredState implements StateStore, BatchWriter {
       `unit of position ${position.index} after one of position ${this.#sealed.index}`,
     );
     this.#sealed = position;
+    this.#entry = undefined;
     let unit = this.#units.at(-1);
     if (unit === undefined || unit.batch !== 0 || unit.bytes >= mergeBelowBytes) {
       unit = { number: 0, operations: new Map(), appendedEnd: 0, erasedEnd: 0, position, bytes: 0, batch: 0 };
@@ -504,7 +517,8 @@ export class StoredState implements StateStore, BatchWriter {
   #stageAppended(batch: Pick<EngineBatch, 'put'>): number {
     const full = this.#appended.key(this.#appendedStaged);
     const record = this.#appended.record(this.#appendedStaged++);
-    batch.put(full, completeState(full.subarray(STATE_PREFIX_BYTES), record));
+    if (record[4] !== RECORD_VERSION) completeState(full.subarray(STATE_PREFIX_BYTES), record);
+    batch.put(full, record);
     return full.length + record.length;
   }
 

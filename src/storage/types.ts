@@ -156,9 +156,10 @@ export interface StateView {
   putLater?(key: Uint8Array, bytes: number, make: () => Uint8Array, fresh: boolean): void;
   /**
    * As `put`, for a record that is never overwritten. Its key must be greater than all keys that
-   * were appended before. Key and value are copied.
+   * were appended before. Key and value are copied. `tail`: the bytes of which the end of `value`
+   * is a copy. If they lie in a log entry, its checksum saves a pass over them.
    */
-  append(key: Uint8Array, value: Uint8Array): void;
+  append(key: Uint8Array, value: Uint8Array, tail?: Uint8Array): void;
   /** Deletes an appended record. Its key must not be used again, not even by `get`. */
   erase(key: Uint8Array): void;
 }
@@ -189,6 +190,8 @@ export interface StateStore extends StateView {
    * Null while it works. The log is not affected, and `receiveRepair` replaces the database.
    */
   readonly failure: KvorumError | null;
+  /** Takes the record of the entry whose writes follow: see `tail` of `append`. */
+  beginEntry(record: Uint8Array | undefined): void;
   /** Reads a record from its file. Resolves with the file and the offset if it is damaged there. */
   locateDamage(key: Uint8Array): Promise<string | null>;
   /**

@@ -168,7 +168,8 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     get: (key) => state.get(key),
     put: (key, value) => state.put(key, value),
     delete: (key) => state.delete(key),
-    append: (key, value) => state.append(key, value),
+    append: (key, value, tail) => state.append(key, value, tail),
+    beginEntry: (record) => state.beginEntry(record),
     erase: (key) => state.erase(key),
     get flushed() {
       return state.flushed;

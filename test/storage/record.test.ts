@@ -3,6 +3,7 @@ import type { Entry } from '../../src/raft/types.ts';
 import { crc32c, unmask } from '../../src/storage/crc32c.ts';
 import { termKey, keyIndex, stateKey } from '../../src/storage/keys.ts';
 import {
+  completeFromEntry,
   decodeEntry,
   decodeNumbers,
   decodeState,
@@ -11,6 +12,7 @@ import {
   encodeRun,
   encodeState,
   encodeValue,
+  RECORD_HEADER_BYTES,
 } from '../../src/storage/record.ts';
 import { encodePointer } from '../../src/storage/value-files/pointer-record.ts';
 import * as fc from '../support/property.ts';
@@ -164,4 +166,19 @@ it('a pointer whose value file is gone is damage, and no record of a newer versi
   const key = Uint8Array.of(7);
   const pointer = encodePointer(stateKey(1, key), { number: 1, at: 0, length: 5000 });
   expect(() => decodeState(key, pointer)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
+});
+
+it('a state record shows damage that its value has taken since the entry was checked', () => {
+  const key = Uint8Array.of(1);
+  const stored = (isDamaged: boolean): Uint8Array => {
+    const entry: Entry = { index: 1, term: 1, kind: 'command', data: Buffer.alloc(10_000, 'value') };
+    encodeRun([entry]);
+    const value = entry.data.subarray(20, -3);
+    if (isDamaged) value[5000]! ^= 1;
+    const record = Buffer.concat([Buffer.alloc(RECORD_HEADER_BYTES), Buffer.from('head'), value]);
+    completeFromEntry(key, record, value, entry.encoded!);
+    return record;
+  };
+  expect(decodeState(key, stored(false))).toHaveLength(4 + 9977);
+  expect(() => decodeState(key, stored(true))).toThrow('fails its checksum');
 });

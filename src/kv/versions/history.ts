@@ -312,7 +312,7 @@ export class History {
       author: version.author,
       value,
     });
-    this.#view.append(historyKey(modRevision, subOperation), record);
+    this.#view.append(historyKey(modRevision, subOperation), record, value);
     this.#meter.total += workOfRecord(record.length);
     this.#writer.reuseLast();
     this.#count(version);

@@ -97,7 +97,7 @@ function createMachine(state: StateStore, { stepWork, damaged, heapBytes = Infin
     get: (key) => state.get(key),
     put: (key, value) => state.put(key, value),
     delete: (key) => state.delete(key),
-    append: (key, value) => state.append(key, value),
+    append: (key, value, tail) => state.append(key, value, tail),
     erase: (key) => state.erase(key),
     ...(state.putLater !== undefined && { putLater: state.putLater.bind(state) }),
     damaged: (key, error, owner) => damaged?.(machine, key, error, owner),

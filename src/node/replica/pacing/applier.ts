@@ -151,6 +151,7 @@ export class Applier {
     if (!isResumed && !this.#fits(entry)) return false;
     if (!isResumed) this.#beganWithRoom = state.overlayBytes <= 2 * maxOverlayBytes;
     machine.kv.meter.total += workOfRecord(0);
+    state.beginEntry(entry.encoded);
     const step = slice.run((this.#steps ??= machine.applyInSteps(entry)));
     if (step.done !== true) return false;
     this.#steps = this.#ahead = null;

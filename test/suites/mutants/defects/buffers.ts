@@ -49,6 +49,20 @@ export const buffers = [
       find: 'this.#owned.delete(this.#first + place);',
       replace: '',
     },
+    {
+      name: 'checksum-from-another-entry',
+      file: 'src/storage/crc32-parts.ts',
+      about: 'A checksum is derived only from an entry that holds the value.',
+      find: 'part.buffer !== whole.buffer || ',
+      replace: '',
+    },
+    {
+      name: 'stale-header-counts-as-written',
+      file: 'src/storage/record-queue.ts',
+      about: 'Old bytes of a slab are not taken for the header of a record.',
+      find: 'slab[at + valueAt - 1] = 0;',
+      replace: 'slab[at + valueAt - 1] = 1;',
+    },
   ]),
   ...inArea('machine', [
     {
