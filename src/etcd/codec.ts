@@ -39,9 +39,15 @@ function withWriter<T>(use: (writer: protobuf.Writer) => T): T {
 
 const ENCODING = Symbol('encoding');
 
-/** Marks a nested message that many responses contain. It keeps its bytes, and must not change. */
+type Shared<T> = T & { [ENCODING]?: Uint8Array | null };
+
+/**
+ * Marks a nested message that many responses contain, or a list with which they end. It keeps its
+ * bytes, and must not change.
+ */
 export function encodedOnce<T extends object>(message: T): T {
-  return Object.assign(message, { [ENCODING]: null });
+  (message as Shared<T>)[ENCODING] ??= null;
+  return message;
 }
 
 /** Returns the bytes of a message, behind `reserved` bytes that the caller fills. */
@@ -51,6 +57,15 @@ export function encode<N extends MessageName>(name: N, message: MessageInit<N>, 
     writeMessage(writer, layoutOf(name), message);
     return writer.finish();
   });
+}
+
+/** Like `encode`, but a last field of `encodedOnce` is a second part, which needs no copy. */
+export function encodeInParts<N extends MessageName>(name: N, message: MessageInit<N>, reserved = 0): Uint8Array[] {
+  const field = layoutOf(name).fields.at(-1);
+  const list = field?.isRepeated ? ((message as Fields)[field.name] as Shared<unknown[]> | undefined) : undefined;
+  if (list?.[ENCODING] === undefined) return [encode(name, message, reserved)];
+  list[ENCODING] ??= encodeField(field!, list);
+  return [encode(name, { ...message, [field!.name]: undefined }, reserved), list[ENCODING]];
 }
 
 /**
@@ -131,11 +146,7 @@ function writeValue(writer: protobuf.Writer, field: Field, value: unknown): prot
   }
 }
 
-function writeNested(
-  writer: protobuf.Writer,
-  layout: Layout,
-  message: Fields & { [ENCODING]?: Uint8Array | null },
-): protobuf.Writer {
+function writeNested(writer: protobuf.Writer, layout: Layout, message: Shared<Fields>): protobuf.Writer {
   const known = message[ENCODING];
   if (known !== undefined && known !== null) return writer.raw(known);
   const start = writer.pos;

@@ -46,10 +46,11 @@ export interface Call {
 /** Call with a stream of responses. The stream ends when the promise of its handler settles. */
 export interface StreamCall<Response> extends Call {
   /**
-   * Encodes and queues a response at once. Returns false if the client lags: then wait for
-   * `drained()` before reading more from the node. Does nothing after the end of the call.
+   * Encodes responses at once, and queues them for one write. Returns false if the client lags:
+   * then wait for `drained()` before reading more from the node. Does nothing after the end of the
+   * call.
    */
-  send(response: Response): boolean;
+  send(...responses: readonly Response[]): boolean;
   /**
    * Sends a `LongMessage` in steps, as fast as the client reads. Nothing else may be sent until it
    * has settled. If a list fails, it rejects; if bytes were sent before, the call has ended then.

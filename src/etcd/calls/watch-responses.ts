@@ -17,6 +17,7 @@ export const FRAGMENT_BYTES = 2 * 1024 * 1024;
 
 export type WatchCall = StreamCall<ResponseOf<'Watch'>>;
 type Event = MessageInit<'Event'>;
+type Header = MessageInit<'ResponseHeader'>;
 
 /** Encodings of parts, for as long as the node keeps them: many watchers cost one encoding. */
 const listParts = new WeakMap<BatchPart, ListPart<Event>>();
@@ -24,7 +25,37 @@ const listParts = new WeakMap<BatchPart, ListPart<Event>>();
 /** The same for the events of small batches. */
 const sharedEvents = new WeakMap<WatchEvent, Event>();
 
-export function sharedEventOf(event: WatchEvent): Event {
+/**
+ * StepResponses collects the responses of one step of a stream, which leave in one write. The
+ * watchers of a group get their turns one after the other, and mostly the same events. Their
+ * responses share the encoded header and events, so each costs only a few bytes of its own.
+ */
+export class StepResponses {
+  readonly all: ResponseOf<'Watch'>[] = [];
+  readonly #call: WatchCall;
+  #last: { revision: number; source: readonly WatchEvent[]; header: Header; events: Event[] } | null = null;
+
+  constructor(call: WatchCall) {
+    this.#call = call;
+  }
+
+  addEvents(watchId: bigint, revision: number, source: readonly WatchEvent[]): void {
+    let last = this.#last;
+    if (last?.revision === revision && isSameList(last.source, source)) {
+      encodedOnce(last.header);
+      encodedOnce(last.events);
+    } else {
+      last = this.#last = { revision, source, header: this.#call.header(revision), events: source.map(sharedEventOf) };
+    }
+    this.all.push({ header: last.header, watchId, events: last.events });
+  }
+}
+
+function isSameList(one: readonly WatchEvent[], other: readonly WatchEvent[]): boolean {
+  return one.length === other.length && one.every((event, at) => event === other[at]);
+}
+
+function sharedEventOf(event: WatchEvent): Event {
   return sharedEvents.getOrInsertComputed(event, () => encodedOnce(eventOf(event)));
 }
 

@@ -2,7 +2,8 @@
  * WatchSender sends the responses of all watches of one stream.
  *
  * It queues no events. A watch with changes waits in a set for its turn, and reads them only while
- * the client keeps up. So a slow client costs the memory of one response, or of one part of it.
+ * the client keeps up. So a slow client costs the memory of one step, or of one part of a long
+ * response.
  *
  * A stream that was idle sends a few small events at once. All further work waits for the budget.
  */
@@ -18,7 +19,7 @@ import type { Message } from '../messages.ts';
 import { answeredRevision } from './own-writes.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { compactRevisionOf, type OpenedWatch } from './watch-opener.ts';
-import { sendLongBatch, sharedEventOf, type WatchCall } from './watch-responses.ts';
+import { sendLongBatch, StepResponses, type WatchCall } from './watch-responses.ts';
 
 /** Id of a response that belongs to no watch. */
 export const NO_WATCH = -1n;
@@ -71,6 +72,8 @@ export class WatchSender {
   #progressFloor = 0;
   /** Tasks that wait while a long batch is sent, because nothing may lie between its bytes. */
   #afterLong: (() => void)[] | null = null;
+  /** Responses of the running step; null between steps. */
+  #responses: StepResponses | null = null;
   /** A new watch begins in the history, so the next step must not begin at once. */
   #hasBacklog = false;
   #isCongested = false;
@@ -163,6 +166,7 @@ export class WatchSender {
 
   send(response: ResponseOf<'Watch'>): void {
     if (this.#afterLong !== null) this.#afterLong.push(() => this.send(response));
+    else if (this.#responses !== null) this.#responses.all.push(response);
     else if (!this.#call.send(response)) this.#isCongested = true;
   }
 
@@ -204,10 +208,21 @@ export class WatchSender {
 
   /** Sends events of about this weight. Returns a watcher whose next batch is long; else null. */
   #step(maxWeight: number): Watcher | null {
+    if (this.#isCongested) return null;
+    const { all } = (this.#responses = new StepResponses(this.#call));
+    try {
+      return this.#serveReady(maxWeight);
+    } finally {
+      this.#responses = null;
+      if (all.length > 0 && !this.#call.send(...all)) this.#isCongested = true;
+    }
+  }
+
+  #serveReady(maxWeight: number): Watcher | null {
     const sliceEnd = performance.now() + SLICE_MS;
     let left = maxWeight;
     for (const watcher of this.#ready) {
-      if (this.#isCongested || left <= 0 || performance.now() > sliceEnd) break;
+      if (left <= 0 || performance.now() > sliceEnd) break;
       this.#ready.delete(watcher);
       if (watcher.long === null) left -= this.#serve(watcher, maxWeight, left, sliceEnd);
       if (watcher.long !== null) return watcher;
@@ -289,7 +304,7 @@ export class WatchSender {
   #sendEvents(watcher: Watcher, events: readonly WatchEvent[], revision: number): void {
     if (events.length === 0 || watcher.isMuted) return;
     this.#noteEvents(watcher, revision);
-    this.send({ header: this.#call.header(revision), watchId: watcher.id, events: events.map(sharedEventOf) });
+    this.#responses!.addEvents(watcher.id, revision, events);
   }
 
   #noteEvents(watcher: Watcher, revision: number): void {

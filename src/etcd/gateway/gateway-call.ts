@@ -64,9 +64,9 @@ export class GatewayCall extends ServerCall {
     this.#holdUntilSent();
   }
 
-  protected encodeNext(response: object): string {
+  protected encodeNext(response: object): string[] {
     const line = `${JSON.stringify({ result: toJson(this.endpoint.response, response) })}\n`;
-    return this.#isFraming ? chunkOf(line) : line;
+    return [this.#isFraming ? chunkOf(line) : line];
   }
 
   protected encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]> {

@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers';
 
 import type { BlockWriter } from '../../base/block-writer.ts';
 import type { Pace, Sink } from '../../base/outflow.ts';
-import { encode } from '../codec.ts';
+import { encode, encodeInParts } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
 import { protobufOf } from '../long-message.ts';
 import { ServerCall, tokenOf } from '../serving/server-call.ts';
@@ -74,15 +74,18 @@ export class GrpcCall extends ServerCall {
   protected writeOnly(response: object): void {
     const stream = this.#stream;
     if (isClosed(stream)) return;
-    const frame = this.encodeNext(response);
+    const frame = encode(this.endpoint.response, response, FRAME_HEAD_BYTES);
+    withLength(frame, frame.length - FRAME_HEAD_BYTES);
     this.#connection.holdUnread(stream, frame.length);
     stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);
     stream.on('wantTrailers', sendSuccess).end(frame);
   }
 
-  protected encodeNext(response: object): Uint8Array {
-    const frame = encode(this.endpoint.response, response, FRAME_HEAD_BYTES);
-    return withLength(frame, frame.length - FRAME_HEAD_BYTES);
+  protected encodeNext(response: object): Uint8Array[] {
+    const parts = encodeInParts(this.endpoint.response, response, FRAME_HEAD_BYTES);
+    const length = parts.reduce((sum, part) => sum + part.length, -FRAME_HEAD_BYTES);
+    withLength(parts[0]!, length);
+    return parts;
   }
 
   protected encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]> {

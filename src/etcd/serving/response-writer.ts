@@ -6,6 +6,7 @@ import { Outflow, timeToRead, type Sink } from '../../base/outflow.ts';
 
 export class ResponseWriter {
   readonly #budget: Budget;
+  readonly #sink: Sink;
   readonly #outflow: Outflow;
   /** Begin of the wait for the client to read; null if it does not lag. */
   #laggingSince: number | null = null;
@@ -16,6 +17,7 @@ export class ResponseWriter {
   /** `onRead`: called when a lagging client has caught up. */
   constructor(budget: Budget, sink: Sink, isOnlyResponse: boolean, onRead: () => void) {
     this.#budget = budget;
+    this.#sink = sink;
     this.#outflow = new Outflow(budget, sink, () => {
       onRead();
       if (isOnlyResponse && this.#laggingSince !== null) this.#laggedMs += performance.now() - this.#laggingSince;
@@ -27,9 +29,15 @@ export class ResponseWriter {
     return this.#laggingSince !== null;
   }
 
-  /** Returns false if the client lags. */
-  write(chunk: Uint8Array | string): boolean {
-    if (this.#outflow.write(chunk)) return true;
+  /** Sends at least one chunk, in one write. Returns false if the client lags. */
+  write(chunks: readonly (Uint8Array | string)[]): boolean {
+    const sink = this.#sink;
+    sink.cork();
+    // The outflow counts all unsent bytes of the sink, so it needs to see only the last chunk.
+    for (let at = 0; at < chunks.length - 1; at++) sink.write(chunks[at]!);
+    const hasRoom = this.#outflow.write(chunks.at(-1)!);
+    sink.uncork();
+    if (hasRoom) return true;
     this.#laggingSince ??= performance.now();
     return false;
   }

@@ -97,8 +97,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
 
   /** Sends the only response of a call, and ends the call. */
   protected abstract writeOnly(response: object): void;
-  /** Returns the bytes of a response of a stream. */
-  protected abstract encodeNext(response: object): Uint8Array | string;
+  /** Returns the chunks of a response of a stream. */
+  protected abstract encodeNext(response: object): readonly (Uint8Array | string)[];
   /** Yields the chunks of a `LongMessage`. */
   protected abstract encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]>;
   /** Sends the headers, unless they are sent. Returns false if the client is gone. */
@@ -178,8 +178,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
     return this.server.header(revision);
   }
 
-  send(response: object): boolean {
-    return this.#isEnded || this.#write(this.encodeNext(response));
+  send(...responses: readonly object[]): boolean {
+    return this.#isEnded || this.#write(responses.flatMap((response) => this.encodeNext(response)));
   }
 
   async sendLong(message: object): Promise<void> {
@@ -193,9 +193,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
         }
         signal.throwIfAborted();
         this.isMidMessage = true;
-        this.sink.cork();
-        for (const chunk of chunks) this.#write(chunk);
-        this.sink.uncork();
+        this.#write(chunks);
       }
       this.isMidMessage = false;
     } catch (error) {
@@ -207,15 +205,15 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Rece
     }
   }
 
-  #write(chunk: Uint8Array | string): boolean {
-    if (!this.beginResponses()) return true;
+  #write(chunks: readonly (Uint8Array | string)[]): boolean {
+    if (chunks.length === 0 || !this.beginResponses()) return true;
     this.#writer ??= new ResponseWriter(
       this.server.budget,
       this.sink,
       this.endpoint.kind === 'unary',
       this.onRead.bind(this),
     );
-    return this.#writer.write(chunk);
+    return this.#writer.write(chunks);
   }
 
   drained(): Promise<void> {

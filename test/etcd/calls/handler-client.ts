@@ -59,6 +59,8 @@ export async function settle<T>(cluster: SimCluster, promise: Promise<T>): Promi
 
 export interface HandlerStream<M extends MethodName> {
   readonly responses: Response<M>[];
+  /** Arguments of each call of `send`, before their encoding. */
+  readonly sends: (readonly Response<M>[])[];
   /** Text of the error that has ended the stream; '' for a regular end, null while it runs. */
   status: string | null;
   write(request: Request<M>): void;
@@ -139,6 +141,7 @@ export class HandlerClient {
     let drain: PromiseWithResolvers<void> | null = null;
     const stream: HandlerStream<M> = {
       responses: [],
+      sends: [],
       status: null,
       write: (next) => void input.emit('request', recode(spec.request, next)),
       pause: () => void (drain = Promise.withResolvers()),
@@ -153,8 +156,10 @@ export class HandlerClient {
       },
     };
     const sending: Omit<StreamCall<unknown>, keyof Call> = {
-      send(response) {
-        if (!abort.signal.aborted) stream.responses.push(recode(spec.response, response) as Response<M>);
+      send(...responses) {
+        stream.sends.push(responses as readonly Response<M>[]);
+        if (!abort.signal.aborted)
+          stream.responses.push(...responses.map((response) => recode(spec.response, response) as Response<M>));
         return drain === null;
       },
       sendLong: async (message) => {

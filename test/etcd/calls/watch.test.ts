@@ -121,6 +121,17 @@ test('each of 3,000 watches of a stream gets its own events, and all end with th
   expect(await registry.getSingleMetricAsString('kvorum_watches')).toMatch(/ 0$/);
 });
 
+test('60 watches of the same keys get an event in two writes, and share its encoding', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  const stream = await watch(cluster, client, ...Array.from({ length: 60 }, () => ALL));
+  stream.sends.length = 0;
+  await client.put('a', 'v'.repeat(2 * KIB));
+  await until(cluster, () => stream.responses.length === 60, 'all events');
+  expect(stream.sends).toHaveLength(2);
+  expect(new Set(stream.sends.flat().map(({ events }) => events)).size).toBe(2);
+});
+
 test('a watch beyond the limit of streams is refused, and a cancellation makes room', async () => {
   const cluster = await startCluster();
   const client = new HandlerClient(cluster);

@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import protobuf from 'protobufjs';
 import { expect, test } from 'vitest';
 
-import { decode, encode, encodedOnce, MAX_LIST_ITEMS } from '../../../src/etcd/codec.ts';
+import { decode, encode, encodedOnce, encodeInParts, MAX_LIST_ITEMS } from '../../../src/etcd/codec.ts';
 import { EtcdError } from '../../../src/etcd/errors.ts';
 import { JsonReader } from '../../../src/etcd/gateway/json-reader.ts';
 import { fromJson, toJson } from '../../../src/etcd/gateway/json.ts';
@@ -239,6 +239,20 @@ test('an event that many responses share is encoded once, to the same bytes', ()
     expect(encode('WatchResponse', { watchId, events: [shared, shared] })).toEqual(plain);
   }
   expect(reads).toBe(1);
+});
+
+test('a list with which many responses end is the same second part of each', () => {
+  const list = (): MessageInit<'Event'>[] => [{ kv: { value: Buffer.alloc(300, 'v') } }, { type: 'DELETE' }];
+  const events = encodedOnce(list());
+  const responses = [1n, 300n].map((watchId) => {
+    const plain = { header: { revision: 7 }, watchId, events: list() };
+    const parts = encodeInParts('WatchResponse', { ...plain, events: encodedOnce(events) }, 5);
+    expect(encodeInParts('WatchResponse', plain, 5)).toEqual([encode('WatchResponse', plain, 5)]);
+    expect(Buffer.concat(parts)).toEqual(encode('WatchResponse', plain, 5));
+    return parts;
+  });
+  expect(responses.map((parts) => parts.length)).toEqual([2, 2]);
+  expect(responses[0]![1]).toBe(responses[1]![1]);
 });
 
 test('the bytes of a message stay as they are, also after a message that fails half way', () => {

@@ -64,6 +64,34 @@ async function post(url: string, path: string, body: object): Promise<Response> 
   return await fetch(`${url}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) });
 }
 
+test('watches of a stream that share some events get exactly their own', async () => {
+  const { node, url } = await start(0, 1);
+  const call = new RawCall(connect(url), 'Watch');
+  const messages = messagesOf('WatchResponse', call);
+  const kinds = [ALL, { ...ALL, prevKv: true }, { key: Buffer.from('k0') }, { key: Buffer.from('k1') }];
+  const requests = kinds.flatMap((kind) => [kind, kind, kind]);
+  for (const createRequest of requests) call.stream.write(frame('WatchRequest', { createRequest }));
+  await eventually(() => messages.length === requests.length);
+  const puts: { key: string; value: string; prev: string | undefined }[] = [];
+  for (let round = 0; round < 20; round++) {
+    const both = ['k0', 'k1'].map((key) => ({ key, value: `${key}-${round}`.repeat(1 + 20 * round) }));
+    await node.txn({ then: both.map((put) => ({ put })) });
+    for (const put of both) puts.push({ ...put, prev: puts.at(-2)?.value });
+  }
+  const eventsOf = (id: number) =>
+    messages
+      .filter(({ watchId }) => watchId === BigInt(id))
+      .flatMap(({ events }) => events)
+      .map(({ kv, prevKv }) => ({ key: String(kv!.key), value: String(kv!.value), prev: prevKv?.value.toString() }));
+  for (const [id, request] of requests.entries()) {
+    const own = puts
+      .filter(({ key }) => 'rangeEnd' in request || key === String(request.key))
+      .map((put) => ('prevKv' in request ? put : { ...put, prev: undefined }));
+    await eventually(() => eventsOf(id).length >= own.length);
+    expect(eventsOf(id)).toEqual(own);
+  }
+});
+
 test('long ranges that nobody reads wait for each other, and small calls pass them', async () => {
   const { url, budget } = await start(1400, 10_000);
   const calls = Array.from({ length: 3 }, () => new RawCall(connect(url), 'Range'));

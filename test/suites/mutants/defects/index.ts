@@ -39,6 +39,7 @@ import { transactions } from './transactions.ts';
 import { transport } from './transport.ts';
 import { updates } from './updates.ts';
 import { waits } from './waits.ts';
+import { watchResponses } from './watch-responses.ts';
 
 export const DEFECTS: readonly Defect[] = [
   ...elections,
@@ -53,6 +54,7 @@ export const DEFECTS: readonly Defect[] = [
   ...replica,
   ...waits,
   ...calls,
+  ...watchResponses,
   ...renewals,
   ...transport,
   ...gossip,
