@@ -9,7 +9,8 @@
  *
  * The rule: the owner reads at or after every event, read and commit that it has had under its
  * grant. If it may lack the revision of a commit, it reads linearizably. That is the case while a
- * commit is under way, and after a takeover or a failed commit until a linearizable read has ended.
+ * commit is under way. It is also the case after a takeover, a failed commit or a gap of a watch,
+ * until a linearizable read has ended.
  *
  * A local read may lack the newer writes of other processes. So use it only where a watch event
  * follows each such write, and never to conclude that nothing was written until now.

@@ -3,8 +3,8 @@
  * (ADR 0079). It takes only calls that are safe to repeat, so each of them can fall back to a
  * request of its own.
  *
- * Tracers, and wrappers of the global `fetch`, read the asynchronous context of a request. So a call
- * that goes alone is sent in the context of its caller, and a batch in that of no caller.
+ * Tracers, and wrappers of the global `fetch`, read the asynchronous context of a request. So a
+ * call that goes alone is sent in the context of its caller, and a batch in that of no caller.
  */
 import type { AsyncResource } from 'node:async_hooks';
 

@@ -1,8 +1,9 @@
 /**
  * Faults of a service's client that show whether the kit's local reads are safe: old local reads,
- * late watch events, and commits without a response. Clients from `with` have the same faults.
+ * late or lost watch events, slow lists, and commits without a response. Clients from `with` have
+ * the same faults.
  */
-import type { Client, ReadOptions } from '../../../src/client/index.ts';
+import type { Client, ListOptions, ReadOptions } from '../../../src/client/index.ts';
 import { KvorumError } from '../../../src/errors.ts';
 
 type Method = (...args: never[]) => unknown;
@@ -93,6 +94,37 @@ export function delayEvents(
     return watch;
   });
   onDerived(client, (derived) => delayEvents(derived, clock, delayMs));
+}
+
+/** Lets a watch fail in place of a batch with events, if `isLost` returns true. */
+export function loseEvents(client: Client, isLost: () => boolean): void {
+  type Batches = AsyncIterable<{ readonly events: readonly unknown[] }>;
+  replace<(options: never) => Batches>(client, 'watch', (original) => (options) => {
+    const watch = original(options);
+    replace<Batches[typeof Symbol.asyncIterator]>(
+      watch,
+      Symbol.asyncIterator as never,
+      (iterate) =>
+        async function* lossy() {
+          for await (const batch of { [Symbol.asyncIterator]: iterate }) {
+            if (batch.events.length > 0 && isLost()) throw new KvorumError('ERR_UNAVAILABLE', 'the watch has failed');
+            yield batch;
+          }
+        },
+    );
+    return watch;
+  });
+  onDerived(client, (derived) => loseEvents(derived, isLost));
+}
+
+/** Holds the response to a list back until the promise that `until` returns has resolved. */
+export function holdLists(client: Client, until: (options: ListOptions) => Promise<void> | undefined): void {
+  replace<(options: ListOptions) => Promise<unknown>>(client, 'list', (original) => async (options) => {
+    const page = await original(options);
+    await until(options);
+    return page;
+  });
+  onDerived(client, (derived) => holdLists(derived, until));
 }
 
 /** Lets a commit reject after it has taken effect, if `isLost` returns true. */

@@ -755,6 +755,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
   /** Reads the timers again. Never rejects. */
   async scan(): Promise<void> {
     this.scans++;
+    // A read that notes the new `scans` must have the messages whose timers the watch has missed.
+    floorOf(this.shard).reset();
     this.#cancelScan();
     if (this.stopping.aborted) return;
     try {

@@ -22,6 +22,13 @@ export const kitLocalReads = inArea('kit', [
     replace: '',
   },
   {
+    name: 'floor-ignores-a-gap-of-the-timers',
+    file: SHARD_RUNS,
+    about: 'A run that begins before the scan after a gap has ended has the messages of that gap.',
+    find: 'floorOf(this.shard).reset();',
+    replace: '',
+  },
+  {
     name: 'floor-lacks-the-event-of-the-outbox',
     file: OUTBOX,
     about: 'A local read has the row whose event has woken the relay.',
