@@ -10,10 +10,10 @@ export const watchResponses = inArea('replica', [
     replace: ';',
   },
   {
-    name: 'frame-length-lacks-shared-events',
-    file: 'src/etcd/grpc/grpc-call.ts',
-    about: 'The length of a gRPC message includes its shared part.',
-    find: 'withLength(parts[0]!, length);',
-    replace: 'withLength(parts[0]!, Math.min(length, parts[0]!.length - FRAME_HEAD_BYTES));',
+    name: 'shared-events-copied-for-each-watch',
+    file: 'src/etcd/codec.ts',
+    about: 'A shared list of events is encoded once.',
+    find: 'list[ENCODING] ??= encodeField(field!, list);',
+    replace: 'list[ENCODING] = encodeField(field!, list);',
   },
 ]);
