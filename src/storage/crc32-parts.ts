@@ -1,7 +1,7 @@
 /**
- * Derives a CRC-32 from known ones without reading the bytes again. The log entry, the batch of the
- * log and the state record each have a checksum over the same large value, and zlib of Node.js
- * needs 40 µs for 128 KiB.
+ * Derives a CRC-32 from known ones without reading the bytes again. The log entry and the state
+ * record each have a checksum over the same large value, and zlib of Node.js needs 40 µs for
+ * 128 KiB. A batch of the log must not derive its checksum (ADR 0117).
  *
  * A CRC is linear: crc(a + b) = crc(a) · x^(8 · length of b) + crc(b), in polynomials over GF(2)
  * modulo the generator. This is `crc32_combine` of zlib, which Node.js does not export.

@@ -13,11 +13,8 @@ export type EngineRecord = readonly [key: Uint8Array, value: Uint8Array];
 export type RecordVisitor = (key: Uint8Array, value: Uint8Array) => void | Promise<void>;
 
 export interface EngineBatch {
-  /**
-   * The engine of a state copies key and value at once. That of log files may keep them.
-   * `checksum`: the CRC-32 of the value, if the caller knows it.
-   */
-  put(key: Uint8Array, value: Uint8Array, checksum?: number): void;
+  /** The engine of a state copies key and value at once. That of log files may keep them. */
+  put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
   /** Writes the batch atomically. Calls `callback` exactly once, never before this returns. */
   write(sync: boolean, callback: (error: Error | null) => void): void;

@@ -13,7 +13,7 @@ import type { Entry } from '../raft/types.ts';
 import type { LogSource } from './engine.ts';
 import { extentKey, type Extent } from './keys.ts';
 import type { Reclaimer } from './reclaimer.ts';
-import { checksumOfRun, corrupt, decodeRun, encodeRun, lengthInRun } from './record.ts';
+import { corrupt, decodeRun, encodeRun, lengthInRun } from './record.ts';
 import type { WriteQueue } from './write-queue.ts';
 
 /**
@@ -141,8 +141,7 @@ export class ExtentLog {
 
   #put(entries: readonly Entry[]): void {
     const { index } = entries[0] as Entry;
-    const run = encodeRun(entries);
-    this.#queue.put(extentKey({ index, count: entries.length }), run, checksumOfRun(entries, run));
+    this.#queue.put(extentKey({ index, count: entries.length }), encodeRun(entries));
     this.#starts.push(index);
     this.#last = index + entries.length - 1;
   }

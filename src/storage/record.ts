@@ -13,7 +13,7 @@ import { KvorumError, invariant } from '../errors.ts';
 import { pack, unpack } from '../base/msgpack.ts';
 import type { Entry, EntryKind } from '../raft/types.ts';
 import { readU32LE, readU64LE, writeU32LE, writeU64LE } from './bytes.ts';
-import { checksumOfPart, continueChecksum, DERIVED_FROM_BYTES } from './crc32-parts.ts';
+import { checksumOfPart, continueChecksum } from './crc32-parts.ts';
 import { KIND, STATE_PREFIX_BYTES } from './keys.ts';
 
 export const RECORD_VERSION = 1;
@@ -162,20 +162,6 @@ export function encodeRun(entries: readonly Entry[]): Uint8Array {
   }
   first.run = { last, bytes };
   return bytes;
-}
-
-/** Returns the CRC-32 of `encodeRun(entries)` from those of large entries; undefined for small. */
-export function checksumOfRun(entries: readonly Entry[], run: Uint8Array): number | undefined {
-  if (run.length < entries.length * DERIVED_FROM_BYTES) return undefined;
-  let checksum = 0;
-  let at = 0;
-  for (const entry of entries) {
-    const checkedFrom = at + LENGTH_BYTES + 4;
-    checksum = crc32(run.subarray(at, checkedFrom), checksum);
-    at += lengthInRun(entry);
-    checksum = continueChecksum(checksum, readU32LE(run, checkedFrom - 4), at - checkedFrom);
-  }
-  return checksum;
 }
 
 /**

@@ -139,9 +139,9 @@ export class WriteQueue {
     this.#background = work;
   }
 
-  put(key: Uint8Array, value: Uint8Array, checksum?: number): void {
+  put(key: Uint8Array, value: Uint8Array): void {
     if (this.#poisoned !== null) return;
-    this.#staging().put(key, value, checksum);
+    this.#staging().put(key, value);
     this.#batchOperations++;
     this.#batchBytes += key.length + value.length;
   }

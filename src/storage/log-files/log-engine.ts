@@ -137,7 +137,7 @@ export class LogEngine implements BatchEngine, LogSource {
   batch(): EngineBatch {
     const operations: Operation[] = [];
     return {
-      put: (key, value, checksum) => void operations.push([key, value, checksum]),
+      put: (key, value) => void operations.push([key, value]),
       delete: (key) => void operations.push([key, null]),
       write: (_sync, callback) => this.#write(operations, callback),
     };

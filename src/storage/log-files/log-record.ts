@@ -13,7 +13,6 @@
  */
 import { crc32 } from 'node:zlib';
 import { readU32LE, writeU32LE } from '../bytes.ts';
-import { continueChecksum } from '../crc32-parts.ts';
 
 export const RECORD_TYPE = {
   changes: 0,
@@ -21,8 +20,8 @@ export const RECORD_TYPE = {
   checkpoint: 1,
 } as const;
 
-/** A change of one record; null deletes it. `checksum`: the CRC-32 of the value, if known. */
-export type Operation = readonly [key: Uint8Array, value: Uint8Array | null, checksum?: number | undefined];
+/** A change of one record; null deletes it. */
+export type Operation = readonly [key: Uint8Array, value: Uint8Array | null];
 
 /** Mark, length and checksum. */
 const HEADER_BYTES = 12;
@@ -58,9 +57,7 @@ export function encodeRecord(mark: number, type: number, operations: readonly Op
   let partFrom = 0;
   /** Bytes of the record before `bytes[at]` that are not in `bytes`. */
   let apart = 0;
-  let checksum = checksumOf(mark, length - HEADER_BYTES);
-  let checkedTo = HEADER_BYTES;
-  for (const [key, value, known] of operations) {
+  for (const [key, value] of operations) {
     bytes[at] = key.length & 0xff;
     bytes[at + 1] = key.length >>> 8;
     writeU32LE(bytes, at + 2, value === null ? DELETED : value.length);
@@ -73,16 +70,13 @@ export function encodeRecord(mark: number, type: number, operations: readonly Op
       at += value.length;
     } else {
       parts.push(bytes.subarray(partFrom, at), value);
-      checksum = crc32(bytes.subarray(checkedTo, at), checksum);
-      checksum = known === undefined ? crc32(value, checksum) : continueChecksum(checksum, known, value.length);
-      partFrom = checkedTo = at;
+      partFrom = at;
       apart += value.length;
     }
   }
-  if (partFrom < at) {
-    parts.push(bytes.subarray(partFrom, at));
-    checksum = crc32(bytes.subarray(checkedTo, at), checksum);
-  }
+  if (partFrom < at) parts.push(bytes.subarray(partFrom, at));
+  let checksum = checksumOf(mark, length - HEADER_BYTES);
+  for (const [i, part] of parts.entries()) checksum = crc32(i === 0 ? part.subarray(HEADER_BYTES) : part, checksum);
   writeU32LE(bytes, 8, checksum);
   return { parts, length, valuesAt };
 }

@@ -8,7 +8,7 @@ import { MemoryCluster } from '../memory-cluster.ts';
 const VALUE_BYTES = 100_000;
 const PUTS = 6;
 
-test('each member reads a large value once for three CRCs, which a restart finds right', async () => {
+test('a state record gets its CRC without a pass over a large value, and a restart finds it right', async () => {
   const cluster = await MemoryCluster.start();
   const { time } = cluster;
   for (const node of cluster.nodes) await node.crash();
@@ -28,7 +28,8 @@ test('each member reads a large value once for three CRCs, which a restart finds
   await cluster.settle(new Promise<void>((resolve) => time.schedule(2000, resolve)));
   expect(cluster.nodes.map(({ store }) => store.state.overlayBytes)).toEqual([0, 0, 0]);
   const checkedBytes = crc32.mock.calls.reduce((sum, [data]) => sum + (data as Uint8Array).length, 0);
-  expect(checkedBytes / (3 * PUTS * VALUE_BYTES)).toBeCloseTo(1, 1);
+  // One pass for the entry, and one for the batch of the log.
+  expect(checkedBytes / (3 * PUTS * VALUE_BYTES)).toBeCloseTo(2, 1);
 
   for (const node of cluster.nodes) {
     const { index } = node.store.state.flushed;

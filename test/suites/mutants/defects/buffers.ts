@@ -57,6 +57,15 @@ export const buffers = [
       replace: '',
     },
     {
+      name: 'damaged-entry-looks-torn',
+      file: 'src/storage/log-files/log-record.ts',
+      about: 'The checksum of a batch covers the bytes that are written, also those of a damaged entry.',
+      find: 'writeU32LE(bytes, 8, checksum);',
+      replace: `const run = parts[1];
+  const isOneEntry = run !== undefined && Buffer.from(run).readUInt32BE(0) === run.length - 4;
+  writeU32LE(bytes, 8, isOneEntry ? checksum ^ crc32(run.subarray(8)) ^ readU32LE(run, 4) : checksum);`,
+    },
+    {
       name: 'stale-header-counts-as-written',
       file: 'src/storage/record-queue.ts',
       about: 'Old bytes of a slab are not taken for the header of a record.',

@@ -199,8 +199,8 @@ export const storage = inArea('storage', [
     also: [
       {
         file: QUEUE,
-        find: 'put(key: Uint8Array, value: Uint8Array, checksum?: number): void {\n    if (this.#poisoned !== null) return;',
-        replace: 'put(key: Uint8Array, value: Uint8Array, checksum?: number): void {',
+        find: 'put(key: Uint8Array, value: Uint8Array): void {\n    if (this.#poisoned !== null) return;',
+        replace: 'put(key: Uint8Array, value: Uint8Array): void {',
       },
     ],
   },
