@@ -285,14 +285,21 @@ export async function* protobufOf(
   }
   const plan = new Plan(lengths);
   plan.addMessage(layoutOf(name), message as Fields);
+  const lastList = plan.pieces.findLast((piece) => !(piece instanceof Uint8Array));
   let chunks = [headOf(plan.length)];
   for (const piece of plan.pieces) {
     if (piece instanceof Uint8Array) {
       chunks.push(piece);
       continue;
     }
+    let left = lengths.get(piece.list)!;
     for await (const part of piece.list.parts(pace)) {
-      yield [...joinSmall(chunks), ...part.protobuf(piece.field)];
+      const encoded = part.protobuf(piece.field);
+      chunks = [...joinSmall(chunks), ...encoded];
+      left -= lengthOf(encoded);
+      // The last part leaves with the rest, so that no deadline can cut a message of one part.
+      if (piece === lastList && left === 0) break;
+      yield chunks;
       chunks = [];
     }
   }

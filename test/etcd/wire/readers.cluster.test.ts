@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import { constants, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { BlockWriter } from '../../../src/base/block-writer.ts';
@@ -184,6 +185,18 @@ test('a range waits for memory until its deadline, and an unread one is dropped'
   unread.stream.pause().end(frame('RangeRequest', ALL));
   await eventually(() => unread.stream.closed);
   await eventually(() => budget.usedBytes < 100_000 && budget.waiting === 0);
+});
+
+test('a deadline does not cut a range of one step, which Go would report as an unexpected EOF', async () => {
+  const { url, budget } = await start(300, 1000);
+  const call = new RawCall(connect(url), 'Range', { 'grpc-timeout': '1S' });
+  const answers = messagesOf('RangeResponse', call);
+  call.stream.pause().end(frame('RangeRequest', ALL));
+  await once(call.stream, 'response');
+  await sleep(1100);
+  await once(call.stream.resume(), 'end');
+  expect(answers.map(({ kvs, count }) => [kvs.length, count])).toEqual([[300, 300]]);
+  await eventually(() => budget.usedBytes < 100_000);
 });
 
 test.each([

@@ -73,6 +73,15 @@ export const buffers = [
       replace: 'slab[at + valueAt - 1] = 1;',
     },
   ]),
+  ...inArea('replica', [
+    {
+      name: 'range-of-one-step-cut',
+      file: 'src/etcd/long-message.ts',
+      about: 'A response of one part is written whole, so that no deadline cuts it.',
+      find: 'if (piece === lastList && left === 0) break;',
+      replace: '',
+    },
+  ]),
   ...inArea('machine', [
     {
       name: 'lent-segment-overwritten',
