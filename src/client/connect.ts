@@ -40,14 +40,14 @@ import { checkNames } from './calls/unknown-options.ts';
  * the global `fetch`, such as a dispatcher. So do calls to the name while its name server is
  * silent.
  *
- * Over HTTP, each call in flight has a connection. A client begins with 16 at a node, and adds more
- * as the node answers, up to 256. Further calls wait for their turn, except renewals and waits for
- * locks. A call whose `timeout` or `signal` ends that wait was not sent.
+ * Over HTTP, a client begins with 16 calls in flight at a node, and permits more as the node
+ * answers, up to 256. Further calls wait for their turn, except renewals and waits for locks. A
+ * call whose `timeout` or `signal` ends that wait was not sent.
  *
  * In Node.js an endpoint may also be `kvorum://HOST:PEERPORT`, with an access token as `token`, or
  * the `secret` of the cluster. Such a client sends all calls over one encrypted connection to the
- * peer port. If many calls run at once, this connection is several times faster than HTTP. Its code
- * is loaded with the first call.
+ * peer port. If many calls run at once, this connection needs less CPU than HTTP. Its code is
+ * loaded with the first call.
  *
  * Without `endpoints`, the client reads the environment variables of the command line:
  * KVORUM_ENDPOINTS, KVORUM_HTTP_TOKEN, KVORUM_SECRET and KVORUM_TIMEOUT. KVORUM_HTTP_TOKEN_FILE and
