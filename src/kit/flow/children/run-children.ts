@@ -23,6 +23,7 @@ import { traceOf } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
 import { ensureChildOfLoop } from '../loops/loop-children.ts';
+import { idInUseMessage } from '../requests/same-input.ts';
 import type { ChildEntry } from '../stored/journal-entry.ts';
 import type { ChildOutcome, ChildrenState } from '../stored/records.ts';
 import { digestOfIds } from '../stored/run-id.ts';
@@ -445,6 +446,7 @@ export class RunChildren {
       this.#run.report(invalid(`the run ends without ${what}: the code no longer has this call`));
     }
     const failed = outcomes.filter(({ error }) => error !== undefined);
+    this.#reportTakenIds(call, failed);
     const succeeded = outcomes.length - failed.length;
     const shown = new Set([...failed.slice(0, SHOWN_CHILDREN), ...outcomes.slice(0, SHOWN_CHILDREN)]);
     const ids = [...shown].slice(0, SHOWN_CHILDREN).map(({ id }) => id);
@@ -462,6 +464,15 @@ export class RunChildren {
     });
     this.#calls.delete(call.name);
     call.asked?.resolve(outcomes);
+  }
+
+  /** Such a child has no run that could fail, and `run.children` does not throw its error. */
+  #reportTakenIds(call: OpenCall, failed: readonly ChildOutcome[]): void {
+    const { flow, count, isSingle } = this.#stateOf(call);
+    const taken = failed.filter(({ id, error }) => error!.message === idInUseMessage({ flow, id }));
+    if (taken.length === 0 || isSingle === true) return;
+    const what = `${taken.length} of the ${count} children of ${decodeURIComponent(call.name)} have not run`;
+    this.#run.report(new KvorumError('ERR_CAS_FAILED', `${what}: ${taken[0]!.error!.message}`));
   }
 
   /** All calls of a run share their times, so that a thousand calls wake it once. */

@@ -47,7 +47,10 @@ function hasOriginalInput({ run, input, origin, row, isContinued, isInputShorten
 }
 
 /** Returns the error that a parent gets if the id of its child belongs to another run. */
-export function idInUse({ flow, id }: RunName): StoredError {
-  const message = `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
-  return storedError(new KvorumError('ERR_CAS_FAILED', message));
+export function idInUse(child: RunName): StoredError {
+  return storedError(new KvorumError('ERR_CAS_FAILED', idInUseMessage(child)));
+}
+
+export function idInUseMessage({ flow, id }: RunName): string {
+  return `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
 }
