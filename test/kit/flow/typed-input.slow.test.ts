@@ -43,6 +43,21 @@ test('the schema gives the types of a start and of the function', () => {
   expect([byOption.input, byContract.input]).toEqual([input, input]);
 });
 
+test('tags and priority may name the type of the input', () => {
+  const shop = service('shop');
+  const tags = (time: string) => ({ time });
+  const priority = (order: { rank: number }) => order.rank;
+  expectTypeOf(shop.flow('a', (_, time: string) => time, { tags })).toEqualTypeOf<Flow<string, string>>();
+  const wider = shop.flow('b', (_, order: { rank: number; id: string }) => order.id, { priority });
+  expectTypeOf(wider).toEqualTypeOf<Flow<{ rank: number; id: string }, string>>();
+  shop.flow('c', (_, order: { id: string }) => order.id, { tags: ({ id }) => ({ id: id satisfies string }) });
+  shop.flow('d', (_, { cents }) => cents, { input: V1, priority: (order: { cents: number }) => order.cents });
+  // @ts-expect-error The input is no string.
+  shop.flow('e', (_, cents: number) => cents, { tags });
+  // @ts-expect-error The input has no rank.
+  shop.flow(PAY, () => 1, { priority });
+});
+
 test.each([
   [{ input: { type: 'object' } }, 'must be a Standard Schema'],
   [{ migrate }, 'by versions below 1'],
