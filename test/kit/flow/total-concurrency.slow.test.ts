@@ -61,6 +61,23 @@ test.each([1, 2, 20])('three instances execute %i runs at once, at nearly the fu
   expect(cluster.now - begin).toBeLessThan(17 * 500);
 });
 
+test('no retry misses the place that its instance was about to give up', async () => {
+  const cluster = await newCluster();
+  const tries = new Map<string, number>();
+  const [app] = await startAll(cluster, 2, (shop, delay) => {
+    const call = async (id: string) => {
+      const count = tries.set(id, (tries.get(id) ?? 0) + 1).get(id)!;
+      await delay(5);
+      if (count < 20) throw new Error('again');
+    };
+    const options = { attempts: 20, maxPause: 20 };
+    shop.flow(PAY, (run) => run.step('call', () => call(run.id), options), { concurrency: { total: 6 } });
+  });
+  await startRuns(app!, idsOf(20));
+  await cluster.advance('10s');
+  expect([...tries.values()]).toEqual(idsOf(20).map(() => 20));
+});
+
 test('the places of a dead instance are in use again within a second of the takeover', async () => {
   const cluster = await newCluster();
   const bank = new Bank();

@@ -152,9 +152,9 @@ export class RunQueue {
 
   /** Gives the run the next free slot for attempts. */
   reserveNextSlot(run: QueuedRun): void {
-    const { urgent, places } = this.#lanesOf(run.flow).due;
-    urgent.add(run);
-    places?.review();
+    const lane = this.#lanesOf(run.flow).due;
+    lane.urgent.add(run);
+    this.#fill(lane);
   }
 
   /** Keeps one further slot in use until `ended` resolves. */

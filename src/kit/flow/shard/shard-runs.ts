@@ -527,7 +527,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner, TicketShard 
     if (queue.tryTakeSlot(run)) return true;
     if (isUrgent) queue.reserveNextSlot(run);
     else this.#enqueue(run.flow, run.id, 'due', null);
-    return false;
+    // The new demand may have kept a place of `concurrency.total` that was about to be given up.
+    return queue.tryTakeSlot(run);
   }
 
   keepPlace(flow: DeclaredFlow, ended: Promise<void>): void {
