@@ -14,6 +14,8 @@ export interface TrackedRequest {
   readonly id: string | null;
   /** The receiver is a service that is found by its name, and so follows the kit's conventions. */
   readonly isOwnService: boolean;
+  /** Circuit breaker of the client. */
+  readonly breaker?: { refusal(): KvorumError | null };
 }
 
 /** Facts that all attempts of a step share. */

@@ -56,15 +56,21 @@ export class CircuitBreaker {
     if (this.isOpen !== before) this.#options.onChange(this.isOpen);
   }
 
-  /** Throws ERR_BREAKER_OPEN (`details.retryAfterMs`) if no call may be sent now. */
-  check(): void {
+  /** Returns ERR_BREAKER_OPEN (`details.retryAfterMs`) if no call may be sent now. */
+  refusal(): KvorumError | null {
     const { name, resetMs } = this.#options;
     const what = `the circuit breaker of ${JSON.stringify(name)} is open`;
-    if (this.#isForced) throw rejection(name, `${what}: an operator has opened it`, resetMs);
-    if (this.#trialAt === null) return;
+    if (this.#isForced) return rejection(name, `${what}: an operator has opened it`, resetMs);
+    if (this.#trialAt === null) return null;
     const leftMs = Math.max(0, Math.ceil(this.#trialAt - this.#environment.now()));
-    if (leftMs > 0) throw rejection(name, `${what} for ${leftMs} ms`, leftMs);
-    if (this.#hasTrial) throw rejection(name, `${what}: a trial is in progress`, resetMs);
+    if (leftMs > 0) return rejection(name, `${what} for ${leftMs} ms`, leftMs);
+    return this.#hasTrial ? rejection(name, `${what}: a trial is in progress`, resetMs) : null;
+  }
+
+  /** Throws the error of `refusal`. */
+  check(): void {
+    const refusal = this.refusal();
+    if (refusal !== null) throw refusal;
   }
 
   /** Begins a call. Throws like `check`. */

@@ -248,7 +248,8 @@ export class HttpClient {
         ),
       );
     const id = isRead ? null : [this.name, method, path, key].join(' ');
-    const answer = await (attempt?.send({ id, isOwnService: this.#options.url === undefined }, send) ?? send());
+    const tracked = { id, isOwnService: this.#options.url === undefined, breaker: this.#parts.breaker };
+    const answer = await (attempt?.send(tracked, send) ?? send());
     return answer as HttpAnswer<Body>;
   }
 

@@ -24,6 +24,20 @@ export const billing = inArea('kit', [
     replace: '? WAIT.baseMs : WAIT.baseMs;',
   },
   {
+    name: 'refused-step-takes-permits',
+    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
+    about: 'A step that a breaker has refused takes no permit while that breaker is open.',
+    find: 'this.#permits?.refusedBy(request);',
+    replace: ';',
+  },
+  {
+    name: 'retry-misses-its-place',
+    file: 'src/kit/flow/shard/shard-runs.ts',
+    about: 'A retry does not wait for a slot that it has got while it asked.',
+    find: 'return queue.tryTakeSlot(run);',
+    replace: 'return false;',
+  },
+  {
     name: 'default-changes-in-a-replay',
     file: 'src/kit/flow/run/replay/flow-input.ts',
     about: 'A run keeps the values that its schema has added.',

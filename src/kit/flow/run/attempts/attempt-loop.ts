@@ -126,7 +126,8 @@ export class AttemptLoop {
         await this.#requestsEnded();
         return this.#endByRepair();
       }
-      const obstacle = this.#obstacle();
+      const refusal = this.#permits?.refusal() ?? null;
+      const obstacle = this.#obstacle(refusal === null);
       if (obstacle === 'left') return null;
       // A crash must not leave the request of a retry, which would permit a further attempt.
       if (obstacle === 'permission' && !(await this.#parts.run.save())) return null;
@@ -142,6 +143,10 @@ export class AttemptLoop {
       control.attemptBegins(attempt);
       guard?.attemptBegins();
       try {
+        if (refusal !== null) {
+          attempt.waitError = { error: refusal };
+          throw refusal;
+        }
         const result = await this.#call(attempt);
         attempt.hasEnded = true;
         // The function may have caught the error of a request, or not have waited for its end.
@@ -179,7 +184,7 @@ export class AttemptLoop {
   // Before an attempt
 
   /** Returns what the next attempt has to wait for. If nothing, takes its slot and its permit. */
-  #obstacle(): 'left' | 'permission' | 'operator' | 'overrun' | 'slot' | 'rate limit' | null {
+  #obstacle(needsPermit: boolean): 'left' | 'permission' | 'operator' | 'overrun' | 'slot' | 'rate limit' | null {
     const { control, key, owner } = this.#parts;
     const { guard, purpose } = this.#options;
     if (control.takePermission() && guard?.isBlocked === true) {
@@ -191,7 +196,7 @@ export class AttemptLoop {
     if (purpose === 'repetition' && guard !== undefined && owner.overruns.has(key) && !control.hasLeft)
       return 'overrun';
     if (!control.tryTakeSlot()) return 'slot';
-    return this.#permits?.use() === false ? 'rate limit' : null;
+    return needsPermit && this.#permits?.use() === false ? 'rate limit' : null;
   }
 
   #waitForOperator(): Promise<void> {
@@ -331,11 +336,16 @@ export class AttemptLoop {
     const isLast = isRefused || control.isEnded || (!isOpen && (isSpent || isResolved));
     if (isSpent && !isLast) guard!.beginDoubt();
     onFailure({ ...failure, isLast });
-    if (!isLast && KvorumError.is(error, 'ERR_BREAKER_OPEN'))
-      guard?.refusedByBreaker(refuserOf(error)!.replace(/^breaker /u, ''), this.#stuckAfterMs);
+    if (!isLast && KvorumError.is(error, 'ERR_BREAKER_OPEN')) this.#afterRefusal(error, attempt);
     if (!isLast) return guard?.isBlocked === true ? 0 : failure.pauseMs;
     const isKnown = isRefused || this.#isFailureKnown;
     return { error, isKnown, isExhausted: isSpent && !isRefused, isAborted: this.#isAborted(attempt) };
+  }
+
+  #afterRefusal(error: KvorumError, attempt: AttemptCalls): void {
+    const request = attempt.requestOf(error);
+    if (request !== undefined) this.#permits?.refusedBy(request);
+    this.#options.guard?.refusedByBreaker(refuserOf(error)!.replace(/^breaker /u, ''), this.#stuckAfterMs);
   }
 
   #verdictOn(error: unknown, attempt: AttemptCalls): Verdict {

@@ -8,13 +8,13 @@ import { newCluster } from '../../billing-app.ts';
 const PAY = { name: 'pay' };
 
 type Bank = ReturnType<Service['httpClient']>;
-type Work = (run: Run, bank: Bank) => unknown;
+type Work = (run: Run, bank: Bank, shop: Service) => unknown;
 
 const transfer = (run: Run, bank: Bank, name = 'transfer', options = {}): Promise<void> =>
   run.step(name, async () => void (await bank.post('/', {})), options);
 
 /** The bank books each key at once, but responds with 500 while it is down. */
-async function outage(work: Work, { runs = 1, isEvicted = false } = {}) {
+async function outage(work: Work, { runs = 1, isEvicted = false, concurrency = {} } = {}) {
   const cluster = await newCluster();
   const bank = { isDown: true, keys: new Set<string>() };
   cluster.serve('bank.example', ({ method, headers }) => {
@@ -27,7 +27,7 @@ async function outage(work: Work, { runs = 1, isEvicted = false } = {}) {
       const environment = { ...options.environment!, ...(isEvicted && { maxIdleBytes: 1 }) };
       const shop = service('shop', { ...options, environment, onError: () => undefined });
       const client = shop.httpClient('bank', { url: 'https://bank.example' });
-      shop.flow(PAY.name, (run) => work(run, client));
+      shop.flow(PAY.name, (run) => work(run, client, shop), { concurrency });
       shop.onProblem((problem) => problems.push(problem));
       await shop.start();
       return shop;
@@ -56,7 +56,7 @@ async function outage(work: Work, { runs = 1, isEvicted = false } = {}) {
 }
 
 const STEPS: Record<string, { readonly work: Work; readonly writes: number }> = {
-  'a write': { work: transfer, writes: 1 },
+  'a write': { work: (run, bank) => transfer(run, bank), writes: 1 },
   'a read': { work: (run, bank) => run.step('rate', async () => void (await bank.get('/'))), writes: 0 },
   'parallel writes': { work: (run, bank) => Promise.all(['a', 'b'].map((n) => transfer(run, bank, n))), writes: 2 },
 };
@@ -88,8 +88,42 @@ test.for(Object.keys(STEPS).flatMap((name) => [[name, false] as const, [name, tr
   },
 );
 
+const limited: Work = (run, bank, shop) =>
+  transfer(run, bank, 'transfer', { rateLimit: shop.rateLimit('bank', { limit: 50, interval: '1s' }) });
+
+test.for([{}, { total: 5 }])('refused steps take no permits, and continue afterwards: %o', async (concurrency) => {
+  const { bank, cluster, count, pass } = await outage(limited, { runs: 20, concurrency });
+  const revision = async () => (await cluster.run(cluster.client().list({ prefix: 'none' }))).revision;
+  await pass(100);
+  expect(await count('stuck')).toBe(20);
+  const before = await revision();
+  await cluster.advance('30s');
+  // Each run is refused about 30 times, and the breaker permits 3 trials.
+  expect((await revision()) - before).toBeLessThanOrEqual(30);
+  bank.isDown = false;
+  await cluster.advance('15s');
+  expect([await count('finished'), bank.keys.size]).toEqual([20, 20]);
+});
+
+test('a limited step that no longer needs its client continues, although that breaker is open', async () => {
+  let needsBank = true;
+  const { cluster, count } = await outage((run, bank, shop) => {
+    const rateLimit = shop.rateLimit('bank', { limit: 50, interval: '1s' });
+    return run.step('rate', async () => needsBank && (await bank.get('/')).body, {
+      rateLimit,
+      maxPause: 20,
+      attempts: 1000,
+    });
+  });
+  await cluster.advance('1s');
+  needsBank = false;
+  // The breaker is open for 10 s, and 300 tries take 3 s.
+  await cluster.advance('5s');
+  expect(await count('finished')).toBe(1);
+});
+
 test('further refusals of stuck runs cost few commits', async () => {
-  const { cluster, pass } = await outage(transfer, { runs: 20 });
+  const { cluster, pass } = await outage((run, bank) => transfer(run, bank), { runs: 20 });
   const revision = async () => (await cluster.run(cluster.client().list({ prefix: 'none' }))).revision;
   await pass(100);
   const before = await revision();
