@@ -29,6 +29,7 @@ const ANSWERS: [string, Answer[], 'refused' | 'unknown'][] = [
   ['402 after a lost response', ['lost', 402], 'refused'],
   ['400 after a lost response', ['lost', 400], 'unknown'],
   ['422 after a lost response', ['lost', 422], 'unknown'],
+  ['422 after 503', [503, 422], 'unknown'],
   ['401 after a lost response', ['lost', 401], 'unknown'],
   ['303', [303], 'unknown'],
   ['422 with transient-error', [transient('transient-error')], 'unknown'],
