@@ -31,6 +31,13 @@ export const billing = inArea('kit', [
     replace: ';',
   },
   {
+    name: 'old-step-is-stuck-at-once',
+    file: 'src/kit/flow/run/attempts/attempt-loop.ts',
+    about: 'A run is stuck only after a minute of refusals, however old its step is.',
+    find: '< MIN_REFUSED_MS) return;',
+    replace: '< 0) return;',
+  },
+  {
     name: 'retry-misses-its-place',
     file: 'src/kit/flow/shard/shard-runs.ts',
     about: 'A retry does not wait for a slot that it has got while it asked.',

@@ -87,6 +87,8 @@ export class AttemptLoop {
   #attempts = 0;
   #successes = 0;
   #lastFailure: { readonly error: unknown } | null = null;
+  /** Time since which a breaker has refused each try. Null if the last try was an attempt. */
+  #refusedSince: number | null;
   /** Unlike the evidence of the guard, this also counts the attempts of a step without a guard. */
   #mayHaveTakenEffect: boolean;
 
@@ -109,6 +111,8 @@ export class AttemptLoop {
     // Otherwise an evicted run would begin with the shortest pause at each load.
     const waitMs = options.progress?.backOff === undefined ? WAIT.baseMs : WAIT.maxMs;
     this.#wait = new Backoff(environment, { baseMs: waitMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
+    // The failures of an earlier load may have been refusals, and only their step's age is stored.
+    this.#refusedSince = (options.progress?.error ?? options.progress?.backOff) === undefined ? null : -Infinity;
     this.#permits = rateLimit && new AttemptPermits(parts, rateLimit, options.storeStart);
     this.#mayHaveTakenEffect = guard?.evidence.hasLostResponse === true;
   }
@@ -337,6 +341,7 @@ export class AttemptLoop {
     if (isSpent && !isLast) guard!.beginDoubt();
     onFailure({ ...failure, isLast });
     if (!isLast && KvorumError.is(error, 'ERR_BREAKER_OPEN')) this.#afterRefusal(error, attempt);
+    else if (!isUnavailable) this.#refusedSince = null;
     if (!isLast) return guard?.isBlocked === true ? 0 : failure.pauseMs;
     const isKnown = isRefused || this.#isFailureKnown;
     return { error, isKnown, isExhausted: isSpent && !isRefused, isAborted: this.#isAborted(attempt) };
@@ -345,6 +350,9 @@ export class AttemptLoop {
   #afterRefusal(error: KvorumError, attempt: AttemptCalls): void {
     const request = attempt.requestOf(error);
     if (request !== undefined) this.#permits?.refusedBy(request);
+    const now = this.#parts.owner.context.environment.wallNow();
+    // A step may be old because it has waited for a slot or a permit.
+    if (now - (this.#refusedSince ??= now) < MIN_REFUSED_MS) return;
     this.#options.guard?.refusedByBreaker(refuserOf(error)!.replace(/^breaker /u, ''), this.#stuckAfterMs);
   }
 

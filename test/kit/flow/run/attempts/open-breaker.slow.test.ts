@@ -139,6 +139,22 @@ test('an evicted run keeps the pace of one call a second', async () => {
   expect(loads).toBeLessThan(45);
 });
 
+test('an old step is stuck only after a minute of refusals', async () => {
+  const { cluster, count, pass } = await outage((run, bank, shop) => {
+    const rateLimit = shop.rateLimit('bank', { limit: 10, interval: '70s' });
+    // The eleventh attempt waits a minute for its permit, and the next attempts open the breaker.
+    const rate = async ({ attempt }: { attempt: number }) => {
+      if (attempt <= 10) throw new Error('again');
+      await bank.get('/');
+    };
+    return run.step('rate', rate, { rateLimit, attempts: 20, maxPause: '2s' });
+  });
+  await cluster.advance('100s');
+  expect([await count('stuck'), await count('failed')]).toEqual([0, 0]);
+  await pass(60);
+  expect(await count('stuck')).toBe(1);
+});
+
 test('a run is no longer stuck when its step has succeeded', async () => {
   const { bank, call, pass } = await outage((run, client) => transfer(run, client).then(() => run.waitFor('go')));
   await pass(80);
