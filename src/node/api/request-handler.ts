@@ -214,7 +214,8 @@ export class RequestHandler {
    * Whether a read may take the state of this member as a stale read does, because of its option
    * `minRevision`. `revision`: the past revision that the read names, which must exist here too.
    */
-  isLocalRead({ minRevision, consistency }: ReadOptions, revision = 0): boolean {
+  isLocalRead(options: ReadOptions, revision = 0): boolean {
+    const { minRevision, consistency } = options;
     if (minRevision === undefined || consistency !== undefined) return false;
     const needed = Math.max(checkCount('minRevision', minRevision), revision);
     return this.#replica.isFollowingClosely && this.machine.kv.revision >= needed;
