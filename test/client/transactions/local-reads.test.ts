@@ -131,14 +131,16 @@ describe('an outcome without writes', () => {
     expect(await outcomeOf(client.transact(read))).toEqual([1, 1, 'p/b=1']);
   });
 
-  test('takes one round trip also if it runs again', async () => {
+  test('takes one round trip even if it runs again', async () => {
+    let attempts = 0;
     const read = async (tx: KeyTransaction): Promise<void> => {
+      attempts++;
       if ((await tx.get('a')) === null) await written;
       await tx.get('b');
     };
     const written = other.put('a', 1);
     // The first round trip is that of the put.
-    expect(await roundTrips(() => other.transact(read))).toBe(2);
+    expect([await roundTrips(() => other.transact(read)), attempts]).toEqual([2, 2]);
   });
 
   test('is not the stored result of a deleted record', async () => {
